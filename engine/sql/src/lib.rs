@@ -78,7 +78,8 @@ pub use syntax::commands::aggregates::{AggregateSyntax, SupportFunction};
 pub use syntax::commands::definitions::{DefinitionName, SqlStatement, is_tuning_setting};
 pub use syntax::commands::jobs::split_job_command;
 pub use syntax::commands::session_commands::{
-    DiscardTarget, SessionCommand, SettingChange, TransactionCommand, parse_session_script,
+    DiscardTarget, ExplainFormat, ExplainOptions, SessionCommand, SettingChange,
+    TransactionCommand, parse_session_script,
 };
 pub use syntax::commands::table_copies::rewrite_select_into;
 pub use syntax::dialect::MeteredDialect;

@@ -10,9 +10,9 @@ use aerodb_engine::StateView;
 use aerodb_engine::credential::{ADMIN, Principal};
 use aerodb_engine::json::Value;
 use aerodb_engine::prepare::SystemWrite;
+use aerodb_engine::sql::SqlInspection;
 use aerodb_engine::sql::interpreter::base::sqlstate;
-use aerodb_engine::sql::interpreter::{SessionCommand, parse_session_script};
-use aerodb_engine::sql::{ExplainMode, SqlInspection};
+use aerodb_engine::sql::interpreter::{ExplainOptions, SessionCommand, parse_session_script};
 use aerodb_proto as proto;
 
 use super::failures::ScriptFailure;
@@ -25,8 +25,8 @@ pub(super) const EXPLAIN: &str = "EXPLAIN";
 
 /// If `sql` is one `EXPLAIN`, replaces the words before its query with spaces, which keeps the
 /// positions of errors.
-pub(super) fn strip_explain(sql: &mut String) -> Option<ExplainMode> {
-    let [(text, SessionCommand::Explain { is_analyzed, query_offset })] =
+pub(super) fn strip_explain(sql: &mut String) -> Option<ExplainOptions> {
+    let [(text, SessionCommand::Explain { options, query_offset })] =
         parse_session_script(sql).ok()?[..]
     else {
         return None;
@@ -35,7 +35,7 @@ pub(super) fn strip_explain(sql: &mut String) -> Option<ExplainMode> {
     let prefix = start..start + query_offset;
     let blanks = sql[prefix.clone()].replace(|character| character != '\n', " ");
     sql.replace_range(prefix, &blanks);
-    Some(if is_analyzed { ExplainMode::Analyze } else { ExplainMode::Plan })
+    Some(options)
 }
 
 /// Resolves `as_user`. Admins are refused, so that no operator gains the rights of another.

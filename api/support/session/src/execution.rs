@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::interrupt::{StatementInterrupt, StatementSender};
 use crate::queries::{BoundQuery, returns_rows, shows_columns};
-use crate::reads::{choose_explain_mode, describe_explain};
+use crate::reads::describe_explain;
 use crate::running_reads::ReadPace;
 use crate::settings::describe_show;
 use crate::statement::StatementAction;
@@ -158,7 +158,7 @@ impl DatabaseSession {
                     self.record_description(statement)?;
                 }
             }
-            SessionCommand::Explain { is_analyzed, query_offset } => {
+            SessionCommand::Explain { options, query_offset } => {
                 description = self
                     .describe_query(
                         &statement.text()[*query_offset..],
@@ -167,7 +167,7 @@ impl DatabaseSession {
                         DescriptionUse::Lasting,
                     )
                     .await?;
-                description.columns = Some(describe_explain(choose_explain_mode(*is_analyzed))?);
+                description.columns = Some(describe_explain(*options)?);
             }
             SessionCommand::Show(name) => {
                 description.columns = Some(describe_show(name.as_deref())?);
@@ -294,11 +294,10 @@ impl DatabaseSession {
             SessionCommand::Query(verb) => {
                 return self.run_query(&BoundQuery::new(verb, run), sink).await;
             }
-            SessionCommand::Explain { is_analyzed, query_offset } => {
+            SessionCommand::Explain { options, query_offset } => {
                 let text = &run.statement.text()[*query_offset..];
                 let query = BoundQuery { text, columns: None, ..BoundQuery::new("EXPLAIN", run) };
-                let mode = choose_explain_mode(*is_analyzed);
-                return Box::pin(self.explain(&query, mode, sink)).await;
+                return Box::pin(self.explain(&query, *options, sink)).await;
             }
             SessionCommand::Transaction(command) => self.control_transaction(command).await?,
             SessionCommand::Set(changes) => self.run_set(changes).await.map(|()| "SET")?,

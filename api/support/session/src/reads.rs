@@ -12,17 +12,20 @@ use aerodb_api_http::error::Problem;
 use aerodb_api_http::error::convert::refusal_problem;
 use aerodb_engine::StateView;
 use aerodb_engine::sql::{
-    ConnectionRead, ExplainMode, ReadSleeper, SqlInspection, SqlReadContext, SqlReadOutcome,
-    from_refusal,
+    ConnectionRead, ReadSleeper, SqlInspection, SqlReadContext, SqlReadOutcome, from_refusal,
+    list_explain_columns,
 };
 use aerodb_engine::view::QueryError;
 use aerodb_proto::{IsolationLevel, SqlResultSet};
 use aerodb_raft::{ReadConsistency, UNLIMITED_TIME};
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{RowType, SqlError, SqlMeter, SqlResult, SqlType, SqlValue};
+use aerodb_sql::{
+    ExplainOptions, JsonText, RowType, SqlError, SqlMeter, SqlResult, SqlType, SqlValue,
+};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde_json::Value;
+use serde_json::value::RawValue;
 use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -41,7 +44,7 @@ pub(crate) enum ReadMode {
     /// Its rows while it runs, if the sink accepts that.
     Streamed,
     /// A report instead of its rows.
-    Explain(ExplainMode),
+    Explain(ExplainOptions),
 }
 
 /// A read that has produced its result `T`, or its first rows.
@@ -142,27 +145,38 @@ impl ReadSleeper for QuerySleeper<'_> {
     }
 }
 
-pub(crate) fn choose_explain_mode(is_analyzed: bool) -> ExplainMode {
-    if is_analyzed { ExplainMode::Analyze } else { ExplainMode::Plan }
-}
-
 /// Returns the columns of the result of `EXPLAIN`.
-pub(crate) fn describe_explain(mode: ExplainMode) -> SqlResult<Arc<RowType>> {
-    let columns = mode.list_columns().iter().map(|(name, type_name)| {
-        ((*name).to_owned(), if *type_name == "text" { SqlType::Text } else { SqlType::Int8 })
+pub(crate) fn describe_explain(options: ExplainOptions) -> SqlResult<Arc<RowType>> {
+    let columns = list_explain_columns(options).iter().map(|(name, type_name)| {
+        let column_type = match *type_name {
+            "text" => SqlType::Text,
+            "json" => SqlType::Json,
+            _ => SqlType::Int8,
+        };
+        ((*name).to_owned(), column_type)
     });
     RowType::new(columns.collect())
 }
 
-/// Converts the JSON rows of an `EXPLAIN` report, whose cells are strings, integers or nulls.
+/// Converts the JSON rows of an `EXPLAIN` report, whose cells are strings, integers, nulls or the
+/// array of `FORMAT JSON`.
 fn parse_report(json: &[u8]) -> SqlResult<Vec<Vec<SqlValue>>> {
-    let rows: Vec<Vec<Value>> = serde_json::from_slice(json)
-        .map_err(|error| SqlError::new(sqlstate::INTERNAL_ERROR, error.to_string()))?;
-    let convert = |cell: Value| match cell {
-        Value::String(text) => SqlValue::text(text),
-        other => other.as_i64().map_or(SqlValue::Null, SqlValue::Int),
+    let fail =
+        |error: serde_json::Error| SqlError::new(sqlstate::INTERNAL_ERROR, error.to_string());
+    let rows: Vec<Vec<Box<RawValue>>> = serde_json::from_slice(json).map_err(fail)?;
+    let convert = |cell: &str| -> SqlResult<SqlValue> {
+        Ok(match serde_json::from_str::<Value>(cell).map_err(fail)? {
+            Value::String(text) => SqlValue::text(text),
+            // The source keeps the order of the members.
+            Value::Array(_) => SqlValue::JsonText(JsonText::parse(cell)?),
+            other => other.as_i64().map_or(SqlValue::Null, SqlValue::Int),
+        })
     };
-    Ok(rows.into_iter().map(|row| row.into_iter().map(convert).collect()).collect())
+    let mut converted = Vec::with_capacity(rows.len());
+    for row in &rows {
+        converted.push(row.iter().map(|cell| convert(cell.get())).collect::<SqlResult<Vec<_>>>()?);
+    }
+    Ok(converted)
 }
 
 impl DatabaseSession {
@@ -318,7 +332,7 @@ impl DatabaseSession {
     pub(crate) async fn explain<S: ResultSink>(
         &mut self,
         query: &BoundQuery<'_>,
-        mode: ExplainMode,
+        options: ExplainOptions,
         sink: S,
     ) -> SqlResult<StatementOutcome<S>> {
         if self.transaction.effects.definitions.is_some() {
@@ -333,11 +347,12 @@ impl DatabaseSession {
             self.warn("EXPLAIN does not see the uncommitted writes of this transaction");
         }
         let view = self.read_session_view().await?;
-        let progress = self.run_read(view, query, ReadMode::Explain(mode), sink).await?;
+        let progress = self.run_read(view, query, ReadMode::Explain(options), sink).await?;
         let ReadProgress::Ended(mut sink, report) = progress else {
             return Err(SqlError::new(sqlstate::INTERNAL_ERROR, "EXPLAIN has streamed its report"));
         };
-        let count = send_rows(&mut sink, &describe_explain(mode)?, &parse_report(&report.json)?)?;
+        let count =
+            send_rows(&mut sink, &describe_explain(options)?, &parse_report(&report.json)?)?;
         Ok(query.complete(sink, count))
     }
 }

@@ -1,6 +1,7 @@
 //! PostgreSQL's wire protocol: drivers, logins, and clients that misbehave.
 
 mod drivers;
+mod explain;
 mod login_roles;
 mod logins;
 mod maintenance;

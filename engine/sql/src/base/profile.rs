@@ -33,6 +33,9 @@ impl std::ops::AddAssign for OperatorWork {
 pub trait ProfiledTable: std::fmt::Debug + Send + Sync {
     /// The name in reports.
     fn qualified_name(&self) -> String;
+
+    /// The schema and the name.
+    fn name_parts(&self) -> (&str, &str);
 }
 
 /// The total work of one scan, join or sort method on one table.
@@ -51,6 +54,10 @@ pub struct ProfileEntry {
 /// The operators of a call, in the order of their first use.
 #[derive(Debug, Default)]
 pub struct QueryProfile {
+    /// Whether a write of the statement itself only reads its input, as for a plain `EXPLAIN`.
+    pub skips_writes: bool,
+    /// The writes that were skipped.
+    pub writes: Vec<ProfileEntry>,
     /// The scans.
     pub scans: Vec<ProfileEntry>,
     /// The joins and sorts.
@@ -97,6 +104,11 @@ impl QueryProfile {
         work: OperatorWork,
     ) {
         add_work(&mut self.operators, table, ScanPath { access, index: None }, work);
+    }
+
+    pub(crate) fn record_write(&mut self, table: Arc<dyn ProfiledTable>, access: &'static str) {
+        let path = ScanPath { access, index: None };
+        add_work(&mut self.writes, Some(table), path, OperatorWork::default());
     }
 
     /// If `error` is an exceeded limit, adds the most expensive scan to it, provided that the scan

@@ -353,4 +353,8 @@ impl ProfiledTable for SqlTable {
     fn qualified_name(&self) -> String {
         SqlTable::qualified_name(self)
     }
+
+    fn name_parts(&self) -> (&str, &str) {
+        (self.definition.schema.as_str(), self.definition.name.as_str())
+    }
 }

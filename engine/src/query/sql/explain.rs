@@ -1,10 +1,15 @@
 //! `EXPLAIN`: reports how a query read each table. Access paths are chosen at run time, so even
-//! plain `EXPLAIN` executes the query.
+//! plain `EXPLAIN` executes the query. Of a write, it executes only the part that finds the rows.
+
+mod json;
 
 use std::cell::RefCell;
 
 use aerodb_proto::{SqlResultColumn, SqlResultSet};
-use aerodb_sql::{OperatorWork, ProfileEntry, QueryProfile, SqlResult, SqlValue};
+use aerodb_sql::{
+    ExplainFormat, ExplainOptions, FullName, OperatorWork, ProfileEntry, QueryProfile, SqlResult,
+    SqlValue,
+};
 
 use super::execute::{READ_RESULT_BYTES_MAX, SqlOutput};
 use super::render::ResultWriter;
@@ -22,6 +27,8 @@ const COLUMNS: [(&str, &str); 7] = [
 ];
 /// The leading [`COLUMNS`] that are returned without `ANALYZE`.
 const PLAN_COLUMNS: usize = 3;
+/// The column of `EXPLAIN (FORMAT JSON)`.
+const JSON_COLUMNS: [(&str, &str); 1] = [("QUERY PLAN", "json")];
 
 /// Options for an administrator to explain statements or run them as another user. Inspected
 /// statements cannot write.
@@ -30,7 +37,7 @@ pub struct SqlInspection {
     /// The principal to impersonate.
     pub assumed: Option<Principal>,
     /// Replaces the results with a report of the scans.
-    pub explain: Option<ExplainMode>,
+    pub explain: Option<ExplainOptions>,
     /// The advisory locks that the statements cannot get.
     pub held_locks: super::HeldAdvisoryLocks,
     /// Without it, the statements see the sequence values that their snapshot stores.
@@ -44,40 +51,48 @@ impl SqlInspection {
     }
 }
 
-/// What `EXPLAIN` reports.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ExplainMode {
-    /// How each table is read.
-    Plan,
-    /// The plan, plus counts of scans, rows and work units.
-    Analyze,
-}
-
-impl ExplainMode {
-    /// The names and types of the report's columns.
-    pub fn list_columns(self) -> &'static [(&'static str, &'static str)] {
-        if self == Self::Analyze { &COLUMNS } else { &COLUMNS[..PLAN_COLUMNS] }
+/// The names and types of the columns that `EXPLAIN` returns.
+pub fn list_explain_columns(options: ExplainOptions) -> &'static [(&'static str, &'static str)] {
+    match options.format {
+        ExplainFormat::Json => &JSON_COLUMNS,
+        ExplainFormat::Text if options.is_analyzed => &COLUMNS,
+        ExplainFormat::Text => &COLUMNS[..PLAN_COLUMNS],
     }
 }
 
 /// A row of the report.
 struct ReportRow {
     table: Option<String>,
+    /// The schema and the name of `table`, if they are known separately.
+    relation: Option<FullName>,
     access: &'static str,
     index: Option<String>,
     work: OperatorWork,
+    /// Whether the work units of this row are measured.
+    has_units: bool,
 }
 
 impl ReportRow {
-    fn from_entry(entry: &ProfileEntry) -> Self {
-        let table = entry.table.as_ref().map(|table| table.qualified_name());
-        Self { table, access: entry.path.access, index: entry.path.index.clone(), work: entry.work }
+    fn new(access: &'static str, work: OperatorWork) -> Self {
+        Self { table: None, relation: None, access, index: None, work, has_units: false }
     }
 
-    fn into_values(self, has_units: bool) -> Vec<SqlValue> {
+    fn from_entry(entry: &ProfileEntry) -> Self {
+        let mut row = Self::new(entry.path.access, entry.work);
+        row.index.clone_from(&entry.path.index);
+        if let Some(table) = &entry.table {
+            let (schema, name) = table.name_parts();
+            row.table = Some(table.qualified_name());
+            row.relation = Some(FullName::new(schema, name));
+        }
+        row
+    }
+
+    fn into_values(self) -> Vec<SqlValue> {
         let OperatorWork { runs, rows_read, rows_returned, units } = self.work;
+        let units = self.has_units.then_some(units);
         let names = [self.table, Some(self.access.to_owned()), self.index];
-        let counts = [Some(runs), Some(rows_read), Some(rows_returned), has_units.then_some(units)];
+        let counts = [Some(runs), Some(rows_read), Some(rows_returned), units];
         let counts = counts.map(|count| count.map(|count| SqlValue::Int(count.cast_signed())));
         let names = names.map(|name| name.map(SqlValue::text));
         names.into_iter().chain(counts).map(Option::unwrap_or_default).collect()
@@ -101,14 +116,14 @@ pub(crate) fn record_policy_lookup(
         let table = Some(table);
         match rows.iter_mut().find(|row| row.table == table && row.index == index) {
             Some(row) => row.work += work,
-            None => rows.push(ReportRow { table, access: "policy lookup", index, work }),
+            None => rows.push(ReportRow { table, index, ..ReportRow::new("policy lookup", work) }),
         }
     });
 }
 
 /// The work of one query.
 pub(crate) struct ScanReport {
-    mode: ExplainMode,
+    options: ExplainOptions,
     pub(crate) profile: QueryProfile,
 }
 
@@ -119,9 +134,10 @@ impl Drop for ScanReport {
 }
 
 impl ScanReport {
-    pub(crate) fn new(mode: ExplainMode) -> Self {
+    pub(crate) fn new(options: ExplainOptions) -> Self {
         POLICY_LOOKUPS.set(Some(Vec::new()));
-        Self { mode, profile: QueryProfile::default() }
+        let skips_writes = !options.is_analyzed;
+        Self { options, profile: QueryProfile { skips_writes, ..QueryProfile::default() } }
     }
 
     /// Replaces the results of a query that succeeded with the report.
@@ -133,27 +149,42 @@ impl ScanReport {
         SqlOutput { result, ..output }
     }
 
-    fn render_rows(self, rows_returned: u64, units: u64) -> SqlResult<SqlResultSet> {
-        let width = self.mode.list_columns().len();
-        let (mut rows, mut total) = (Vec::new(), OperatorWork::default());
+    /// The writes and the scans. `ANALYZE` adds the policy lookups and the other operators.
+    fn list_rows(&self) -> Vec<ReportRow> {
+        let mut rows: Vec<_> = self.profile.writes.iter().map(ReportRow::from_entry).collect();
         for scan in &self.profile.scans {
-            total += scan.work;
-            rows.push(ReportRow::from_entry(scan).into_values(true));
+            rows.push(ReportRow { has_units: true, ..ReportRow::from_entry(scan) });
         }
-        if self.mode == ExplainMode::Analyze {
-            let lookups = POLICY_LOOKUPS.take().into_iter().flatten();
-            let operators = self.profile.operators.iter().map(ReportRow::from_entry);
-            rows.extend(lookups.chain(operators).map(|row| row.into_values(false)));
-            let work = OperatorWork { rows_returned, units, ..total };
-            rows.push(
-                ReportRow { table: None, access: "total", index: None, work }.into_values(true),
-            );
+        if self.options.is_analyzed {
+            rows.extend(POLICY_LOOKUPS.take().into_iter().flatten());
+            rows.extend(self.profile.operators.iter().map(ReportRow::from_entry));
         }
-        rows.iter_mut().for_each(|row| row.truncate(width));
+        rows
+    }
+
+    fn render_rows(self, rows_returned: u64, units: u64) -> SqlResult<SqlResultSet> {
+        let mut work = OperatorWork::default();
+        for scan in &self.profile.scans {
+            work += scan.work;
+        }
+        let work = OperatorWork { rows_returned, units, ..work };
+        let total = ReportRow { has_units: true, ..ReportRow::new("total", work) };
+        let mut report = self.list_rows();
+        let mut rows: Vec<Vec<SqlValue>> = match self.options.format {
+            ExplainFormat::Json => {
+                vec![vec![json::render_plan(&report, &total, self.options.is_analyzed)?]]
+            }
+            ExplainFormat::Text => {
+                report.extend(self.options.is_analyzed.then_some(total));
+                report.into_iter().map(ReportRow::into_values).collect()
+            }
+        };
+        let columns = list_explain_columns(self.options);
+        rows.iter_mut().for_each(|row| row.truncate(columns.len()));
         let mut writer = ResultWriter::new(READ_RESULT_BYTES_MAX);
         let rows_as_arrays = rows.iter().map(|row| SqlValue::array(row.clone()));
         writer.write_value(&SqlValue::array(rows_as_arrays.collect()))?;
-        let columns = COLUMNS[..width].iter().map(|(name, sql_type)| SqlResultColumn {
+        let columns = columns.iter().map(|(name, sql_type)| SqlResultColumn {
             name: (*name).to_owned(),
             sql_type: (*sql_type).to_owned(),
         });

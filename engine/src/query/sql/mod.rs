@@ -42,8 +42,8 @@ pub use connection::{
 };
 pub use execute::{NoticeLog, READ_RESULT_BYTES_MAX, SqlOutput, WRITE_RESULT_BYTES_MAX};
 pub(crate) use execute::{PARSE_UNITS_PER_BYTE, check_row_counts, execute, execute_with_state};
-pub use explain::{ExplainMode, SqlInspection};
 pub(crate) use explain::{ScanReport, record_policy_lookup};
+pub use explain::{SqlInspection, list_explain_columns};
 pub(crate) use field_privileges::authorize_fields;
 pub use narrowing::is_indexable;
 pub(crate) use narrowing::narrow_conditions;

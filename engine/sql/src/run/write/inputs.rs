@@ -7,10 +7,13 @@
 //! The target row's fields are in the frame's slots from `plan.base` on. One more slot follows. It
 //! holds the row's key while the input is read, and the value of `RETURNING xmax` after the write.
 
+use std::sync::Arc;
+
 use super::row_set::RowSet;
 use super::{FieldValues, PendingWrite, WriteCause, count_field_bytes};
 use crate::base::limits::{SLICE_BYTES_MAX, SLICE_ROWS_MAX};
 use crate::base::{SqlResult, sqlstate};
+use crate::catalog::SqlTable;
 use crate::plan::host::StoredRow;
 use crate::plan::{ModifyPlan, PlanNode, RuleUse};
 use crate::run::{QueryFrame, RowSink, SqlSession, count_row_bytes};
@@ -141,6 +144,28 @@ impl WriteQueue<'_> {
 }
 
 impl<'a> SqlSession<'a> {
+    /// Whether a write that starts now is only explained. One in a function never is, because the
+    /// function would continue as if it had written.
+    pub(super) fn is_write_explained(&mut self) -> bool {
+        self.call_depth == 0 && self.host.profile().is_some_and(|profile| profile.skips_writes)
+    }
+
+    /// Records the write `command` to `table` in the profile, and reads its `input` without
+    /// writing anything.
+    pub(super) fn explain_write(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        table: &Arc<SqlTable>,
+        command: &'static str,
+        input: &PlanNode,
+    ) -> SqlResult<bool> {
+        if let Some(profile) = self.host.profile() {
+            profile.record_write(table.clone(), command);
+        }
+        frame.rows_wanted = None;
+        self.run_plan(frame, input, &mut |_, _| Ok(true))
+    }
+
     /// Runs `INSERT`, `UPDATE` or `DELETE`, and returns whether `sink` wants more rows.
     pub(in crate::run) fn run_modify(
         &mut self,
@@ -149,6 +174,14 @@ impl<'a> SqlSession<'a> {
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
         let table = &modify.table;
+        if self.is_write_explained() {
+            let command = match modify.operation {
+                RowOperation::Insert => "insert",
+                RowOperation::Update => "update",
+                RowOperation::Delete => "delete",
+            };
+            return self.explain_write(frame, table, command, &modify.input);
+        }
         // The flag is cleared, because rules apply to the writes of triggers and functions.
         let stands_for_copy = std::mem::take(&mut self.is_copy);
         let is_copy = match modify.rule_use {

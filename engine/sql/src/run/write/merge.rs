@@ -36,6 +36,9 @@ impl<'a> SqlSession<'a> {
                 session.choose_action(frame, merge).map(|_| true)
             });
         };
+        if self.is_write_explained() {
+            return self.explain_write(frame, &first.table, "merge", &merge.input);
+        }
 
         // Fire the BEFORE statement triggers of each operation that a clause names, even if no row
         // uses it. All clauses write the same table.

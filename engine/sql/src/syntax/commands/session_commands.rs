@@ -82,13 +82,32 @@ pub enum SessionCommand {
     Unlisten(Option<String>),
     /// `EXPLAIN`.
     Explain {
-        /// Whether it has the option `ANALYZE`.
-        is_analyzed: bool,
+        /// What it reports.
+        options: ExplainOptions,
         /// The byte offset of the query in the statement.
         query_offset: usize,
     },
     /// `CHECKPOINT`, which has nothing to do.
     Checkpoint,
+}
+
+/// The options of `EXPLAIN` that affect its report.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ExplainOptions {
+    /// Whether it has `ANALYZE`, which adds counts of scans, rows and work units.
+    pub is_analyzed: bool,
+    /// The form of the result.
+    pub format: ExplainFormat,
+}
+
+/// The value of `EXPLAIN`'s option `FORMAT`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ExplainFormat {
+    /// A row for each scan.
+    #[default]
+    Text,
+    /// One JSON value in PostgreSQL's shape.
+    Json,
 }
 
 /// A statement that begins or ends a transaction or a savepoint.
@@ -356,29 +375,45 @@ fn read_discard_target(cursor: &mut TokenCursor<'_>) -> SqlResult<DiscardTarget>
 fn read_explain(cursor: &mut TokenCursor<'_>, text: &str) -> SqlResult<SessionCommand> {
     let start = cursor.position();
     cursor.advance();
-    let mut is_analyzed = cursor.eat_any(&["analyze", "analyse"]).is_some();
+    let is_analyzed = cursor.eat_any(&["analyze", "analyse"]).is_some();
+    let mut options = ExplainOptions { is_analyzed, format: ExplainFormat::Text };
     cursor.eat("verbose");
     // A parenthesis starts either the options or the query itself.
     let mut ahead = cursor.clone();
     if ahead.eat("(") && find_query_tag(ahead).is_none() {
-        is_analyzed |= cursor.read_group(read_explain_option)?.contains(&true);
+        cursor.read_group(|cursor| read_explain_option(cursor, &mut options))?;
     }
-    if find_query_tag(cursor.clone()) != Some("SELECT") {
-        refuse!("EXPLAIN of this statement", "Explain a SELECT with the same conditions.");
+    let tag = find_query_tag(cursor.clone());
+    let is_write = matches!(tag, Some("INSERT" | "UPDATE" | "DELETE" | "MERGE"));
+    if !is_write && tag != Some("SELECT") {
+        refuse!("EXPLAIN of this statement", "Explain a query or a write.");
+    }
+    // PostgreSQL would make the write, but `EXPLAIN` runs on a snapshot.
+    if is_write && options.is_analyzed {
+        refuse!("EXPLAIN ANALYZE of a write", "Omit ANALYZE, or explain a SELECT of its rows.");
     }
     let query_offset = find_offset(text, start, cursor.position());
-    Ok(SessionCommand::Explain { is_analyzed, query_offset })
+    Ok(SessionCommand::Explain { options, query_offset })
 }
 
-/// Returns whether the option enables `ANALYZE`. The report has no details for the others.
-fn read_explain_option(cursor: &mut TokenCursor<'_>) -> SqlResult<bool> {
+/// Reads one option into `options`. The report has no details for options such as `BUFFERS`.
+fn read_explain_option(
+    cursor: &mut TokenCursor<'_>,
+    options: &mut ExplainOptions,
+) -> SqlResult<()> {
     let name = cursor.read_name()?;
-    if name == "format" && !cursor.eat("text") {
-        refuse!("this format of EXPLAIN", "Omit FORMAT.");
+    if name == "format" {
+        let Some(format) = cursor.eat_any(&["text", "json"]) else {
+            refuse!("this format of EXPLAIN", "Use FORMAT TEXT or FORMAT JSON.");
+        };
+        options.format = if format == "json" { ExplainFormat::Json } else { ExplainFormat::Text };
+        return Ok(());
     }
     let value = cursor.eat_any(&["true", "on", "1", "false", "off", "0"]);
-    let is_analyze = matches!(name.as_str(), "analyze" | "analyse");
-    Ok(is_analyze && !matches!(value, Some("false" | "off" | "0")))
+    if matches!(name.as_str(), "analyze" | "analyse") {
+        options.is_analyzed = !matches!(value, Some("false" | "off" | "0"));
+    }
+    Ok(())
 }
 
 /// The byte offset of `target` in `text`, which starts at `position`.
@@ -421,20 +456,26 @@ mod tests {
     #[test]
     fn statements_are_classified_by_their_syntax() {
         let roll_back = TransactionCommand::RollBackTo("A".to_owned());
+        let analyzed = ExplainOptions { is_analyzed: true, format: ExplainFormat::Text };
+        let json = ExplainOptions { is_analyzed: false, format: ExplainFormat::Json };
         for (text, expected) in [
             ("with update as (select 1) delete from t", SessionCommand::Query("DELETE")),
             ("/* commit */ (select 'begin')", SessionCommand::Query("SELECT")),
             ("ROLLBACK WORK TO \"A\"", SessionCommand::Transaction(roll_back)),
             (
                 "explain (analyse) table t",
-                SessionCommand::Explain { is_analyzed: true, query_offset: 18 },
+                SessionCommand::Explain { options: analyzed, query_offset: 18 },
+            ),
+            (
+                "explain (format json) delete from t",
+                SessionCommand::Explain { options: json, query_offset: 22 },
             ),
             ("set search_path = 'A', b", set("search_path", "\"A\", b")),
             ("set session authorization anon", set("session_authorization", "anon")),
             ("set time zone interval '-08:30' hour to minute", set("timezone", "-8.5")),
             (
                 "\n explain (analyze)\ntable t",
-                SessionCommand::Explain { is_analyzed: true, query_offset: 18 },
+                SessionCommand::Explain { options: analyzed, query_offset: 18 },
             ),
         ] {
             assert_eq!(parse_session_script(text).unwrap()[0].1, expected, "{text}");

@@ -171,14 +171,15 @@ impl DefinitionReader {
         self.drop_with_dependents(objects, &format!("{kind} {}", names.join(", ")), cascades)
     }
 
-    /// Removes relations, types and columns from the model. Also removes the foreign keys and the
-    /// attributes of composite types that need them, and returns the descriptions of those.
+    /// Removes relations, types and columns from the model. Also removes the foreign keys,
+    /// defaults and attributes of composite types that need them, and returns their descriptions.
     pub(super) fn remove_objects(
         &mut self,
         objects: &[CatalogObject],
         cascades: bool,
     ) -> SqlResult<Vec<String>> {
         let mut dependents = Vec::new();
+        let sequences = self.model.sequences.clone();
         for object in objects {
             match object {
                 CatalogObject::Relation(key) => self.remove_relation(key)?,
@@ -207,6 +208,12 @@ impl DefinitionReader {
                 dependents.extend(self.remove_references(key, |_| true));
                 dependents.extend(self.remove_typed_fields(key));
             }
+        }
+        // Another table can use the sequence of a `serial` column, as after `LIKE`.
+        let dropped = sequences.list_differences(&self.model.sequences, PartialEq::eq);
+        let dropped: Vec<FullName> = dropped.into_iter().cloned().collect();
+        for key in &dropped {
+            dependents.extend(self.remove_sequence_defaults(key));
         }
         Ok(dependents)
     }

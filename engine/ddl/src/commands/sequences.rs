@@ -360,6 +360,25 @@ impl DefinitionReader {
         }
     }
 
+    /// Removes the defaults that use the dropped sequence `key`, and returns their descriptions.
+    pub(super) fn remove_sequence_defaults(&mut self, key: &FullName) -> Vec<String> {
+        let mut users: Vec<FullName> = Vec::new();
+        for (name, table) in &self.model.tables {
+            if table.columns.iter().any(|it| it.source.sequence() == Some(key)) {
+                users.push(name.clone());
+            }
+        }
+        let mut removed = Vec::new();
+        for name in &users {
+            let Some(table) = self.model.tables.get_mut(name) else { continue };
+            for column in table.columns.iter_mut().filter(|it| it.source.sequence() == Some(key)) {
+                column.source = ValueSource::Plain;
+                removed.push(format!("the default of {}.{}", name.name, column.name));
+            }
+        }
+        removed
+    }
+
     pub(super) fn drop_sequence(
         &mut self,
         key: &FullName,
@@ -374,13 +393,7 @@ impl DefinitionReader {
             return self.fail_unless(is_optional, report_missing_relation(key));
         }
         self.spend(self.measure_model())?;
-        let mut dependents = Vec::new();
-        for (name, table) in &mut self.model.tables {
-            for column in table.columns.iter_mut().filter(|it| it.source.sequence() == Some(key)) {
-                column.source = ValueSource::Plain;
-                dependents.push(format!("the default of {}.{}", name.name, column.name));
-            }
-        }
+        let dependents = self.remove_sequence_defaults(key);
         self.report_dependents(&format!("sequence {}", key.name), dependents, cascades)
     }
 }

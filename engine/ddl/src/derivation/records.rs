@@ -158,7 +158,7 @@ fn list_sequence_uses(model: &DefinitionModel) -> impl Iterator<Item = &FullName
 }
 
 /// Whether the sequence has default options and fills the integer primary key that owns it.
-fn can_count_ids(model: &DefinitionModel, key: &FullName) -> bool {
+pub(crate) fn can_count_ids(model: &DefinitionModel, key: &FullName) -> bool {
     let Some(sequence) = model.sequences.get(key) else { return false };
     let id = sequence.owner.as_ref().and_then(|(table, column)| {
         model.find_integer_id(model.tables.get(table)?).filter(|id| id.name == *column)

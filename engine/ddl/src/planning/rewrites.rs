@@ -8,6 +8,7 @@ use aerodb_sql::catalog::names::list_row_references;
 use aerodb_sql::{FullName, SqlValue};
 
 use super::column_edits::{InitialValue, InitialValues, follow_column};
+use crate::derivation::records::can_count_ids;
 use crate::derivation::validate::DefiningSession;
 use crate::model::column_edits::ColumnEdit;
 use crate::model::{DefinitionModel, ModelTable, describe_key};
@@ -62,6 +63,12 @@ impl<'t> TableVersion<'t> {
         })
     }
 
+    /// The sequence of the primary key, if it is the ID counter whenever no other column uses it.
+    fn find_counting_sequence(self) -> Option<&'t FullName> {
+        let sequence = self.model.find_integer_id(self.table)?.source.sequence()?;
+        can_count_ids(self.model, sequence).then_some(sequence)
+    }
+
     fn find_labels(self, column: &str) -> &'t [String] {
         let column_type = self.table.find_column(column).map(|it| &it.column_type);
         let key = column_type.and_then(|it| self.model.resolve_type(it).named());
@@ -80,7 +87,7 @@ pub(super) fn describe_rewrite(
     const COPY: &str = "create a new table and copy the rows";
     let (change, alternative) = if old.record.primary_key != new.record.primary_key {
         ("changing the primary key".to_owned(), COPY)
-    } else if changes_id_counter(old.record, new.record) {
+    } else if changes_id_counter(old.record, new.record) && !keeps_id_sequence(old, new, rows) {
         ("changing the sequence of the primary key".to_owned(), COPY)
     } else if let Some(change) = find_changed_column(old, new, rows.initial.is_some()) {
         change
@@ -114,6 +121,15 @@ pub(super) fn describe_rewrite(
          sql --batched`); otherwise {alternative}",
         describe_key(key)
     ))
+}
+
+/// Whether the key keeps its sequence, which another column only starts or stops to use, as with
+/// `LIKE`. The plan of a statement then moves its state (see `sequence_moves`), so that no value is
+/// issued twice. Project files have no such moves.
+fn keeps_id_sequence(old: TableVersion<'_>, new: TableVersion<'_>, rows: ExistingRows<'_>) -> bool {
+    let is_from_statements = rows.initial.is_some();
+    let sequence = old.find_counting_sequence();
+    is_from_statements && sequence.is_some() && sequence == new.find_counting_sequence()
 }
 
 /// Whether the collection's counter of IDs and a sequence replace each other. In project files,

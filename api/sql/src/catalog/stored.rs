@@ -72,7 +72,11 @@ pub(crate) fn identify_author(caller: &Caller) -> DefinitionAuthor {
 
 /// Like [`read_catalog`], for planning the statements of a connection's `login`, if there is one.
 pub(crate) fn read_catalog_for(view: &StateView, login: Option<&str>) -> StoredCatalog {
-    StoredCatalog { initial_grants: view.choose_initial_grants(login), ..read_catalog(view) }
+    StoredCatalog {
+        initial_grants: view.choose_initial_grants(login),
+        connection_login: login.map(str::to_owned),
+        ..read_catalog(view)
+    }
 }
 
 /// Whether `change` drops its collection for good.

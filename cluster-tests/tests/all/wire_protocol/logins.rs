@@ -66,3 +66,32 @@ async fn plaintext_is_refused_unless_it_comes_from_loopback() -> Result<()> {
     assert_eq!(read_sqlstate(config.connect_raw(stream, NoTls).await), "28000");
     Ok(())
 }
+
+#[tokio::test]
+async fn the_name_of_a_service_login_stands_for_postgres() -> Result<()> {
+    let (cluster, key) = start_cluster(1).await?;
+    let client = key.connect(cluster.node(1)).await?;
+    for statement in [
+        "create schema archive authorization \"app\"",
+        "create schema authorization app",
+        "create schema own authorization current_role",
+        "create table archive.maps (id int primary key, owner text)",
+        "create function archive.one() returns int language sql as 'select 1'",
+        "alter table archive.maps owner to app",
+        "alter function archive.one() owner to app",
+        "grant all on archive.maps to service_role, app",
+        "grant execute on function archive.one() to app",
+        "alter default privileges for role app grant select on tables to app",
+        "alter table archive.maps rename owner to app",
+        "select app from archive.maps",
+    ] {
+        let result = client.batch_execute(statement).await;
+        assert!(result.is_ok(), "{statement}: {result:?}");
+    }
+    let owned = "select nspname from pg_namespace
+        where nspname in ('app', 'archive', 'own') and pg_get_userbyid(nspowner) = 'postgres'";
+    assert_eq!(client.query(owned, &[]).await?.len(), 3);
+    let unknown = client.batch_execute("grant select on archive.maps to other").await;
+    assert_eq!(read_sqlstate(unknown), "42704");
+    Ok(())
+}

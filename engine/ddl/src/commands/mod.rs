@@ -20,6 +20,7 @@ pub(crate) mod grants;
 mod index_clauses;
 mod inert_parts;
 mod inert_publications;
+mod key_logins;
 mod local_times;
 mod materialized_views;
 pub(crate) mod ownership;

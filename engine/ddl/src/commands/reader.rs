@@ -106,6 +106,8 @@ pub(crate) struct DefinitionReader {
     pub(crate) is_replica: bool,
     pub(crate) initial_grants: InitialGrants,
     pub(crate) author: DefinitionAuthor,
+    /// See `StoredCatalog::connection_login`.
+    pub(crate) connection_login: Option<String>,
     pub(crate) unapplied: UnappliedStatements,
     /// The columns of each stored primary key that stays the document ID even if a project file
     /// declares it `DEFERRABLE`. Earlier releases ignored that clause.
@@ -153,6 +155,7 @@ impl DefinitionReader {
             is_replica: false,
             initial_grants: InitialGrants::All,
             author: DefinitionAuthor::Script,
+            connection_login: None,
             unapplied: UnappliedStatements::Refuse,
             kept_keys: BTreeMap::new(),
             stored_indexes: BTreeMap::new(),
@@ -284,6 +287,8 @@ impl DefinitionReader {
     /// Applies a statement that is not a `DO` block, without firing event triggers.
     pub(super) fn apply_plain(&mut self, text: &str) -> SqlResult<()> {
         self.spend_search()?;
+        let replaced = self.replace_key_login(text);
+        let text = replaced.as_deref().unwrap_or(text);
         let captured = self.search_path.as_ref().map(|path| capture_current_path(text, path));
         let text = captured.as_deref().unwrap_or(text);
         let tokens = tokenize(text);
@@ -626,8 +631,14 @@ pub(crate) fn read_owner(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
 pub(super) fn read_owner_role(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
     let start = *cursor;
     let role = cursor.read_name()?;
-    let owners =
-        ["postgres", "supabase_admin", "pg_database_owner", "current_user", "session_user"];
+    let owners = [
+        "postgres",
+        "supabase_admin",
+        "pg_database_owner",
+        "current_role",
+        "current_user",
+        "session_user",
+    ];
     if owners.contains(&role.as_str()) {
         return Ok(());
     }

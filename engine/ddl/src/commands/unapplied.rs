@@ -53,7 +53,7 @@ impl DefinitionReader {
 
     /// Whether `role` exists. One that was never created does if a definition names it, as after
     /// `aerodb move` or in a cluster of an earlier release.
-    fn has_role(&self, role: &str) -> bool {
+    pub(super) fn has_role(&self, role: &str) -> bool {
         is_built_in(role)
             || self.model.roles.contains(role)
             || RESERVED_ROLES.contains(&role)

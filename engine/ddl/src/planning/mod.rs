@@ -62,6 +62,8 @@ pub struct StoredCatalog {
     pub initial_grants: InitialGrants,
     /// Who has sent the statements.
     pub author: DefinitionAuthor,
+    /// The user name of the connection that has sent them, if one has.
+    pub connection_login: Option<String>,
     /// Whether the statements that cannot take effect fail.
     pub unapplied: UnappliedStatements,
     /// The time that existing rows get in an added column with the default `now()`, in microseconds
@@ -344,6 +346,7 @@ pub fn apply_plan(stored: &StoredCatalog, plan: &DefinitionPlan) -> StoredCatalo
         settings: stored.settings.clone(),
         cache: stored.cache.clone(),
         author: stored.author.clone(),
+        connection_login: stored.connection_login.clone(),
         user_roles: stored.user_roles.clone(),
         ..*stored
     }

@@ -276,6 +276,7 @@ impl<'s> StoredState<'s> {
         reader.settings = self.stored.settings.clone();
         reader.initial_grants = self.stored.initial_grants;
         reader.author = self.stored.author.clone();
+        reader.connection_login = self.stored.connection_login.clone();
         reader.unapplied = self.stored.unapplied;
         reader.has_native_policies = self.stored.has_native_policies;
         reader

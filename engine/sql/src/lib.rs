@@ -44,7 +44,7 @@ pub use catalog::temporary_functions::TemporaryFunctions;
 pub use catalog::temporary_views::TemporaryView;
 pub use catalog::{
     BACKEND_ROLE, ColumnDefinition, ConditionInputs, DOCUMENT_ID_COLUMN, DomainColumn,
-    EXPOSE_CONNECTION_OBJECTS, ExpressionKey, IndexDefinition, MATERIALIZED_SCHEMA,
+    EXPOSE_CONNECTION_OBJECTS, ExpressionKey, IndexDefinition, MATERIALIZED_SCHEMA, READ_ALL_ROLE,
     SUPABASE_DEFAULT_GRANTS, ScanFunction, SqlCatalog, SqlFunction, SqlTable, SqlTrigger, SqlView,
     TableDefinition, TableField, TablePartition, TriggerMode, TriggerState, ViewDefinition,
 };

@@ -1,6 +1,7 @@
 //! SQL roles that log in: what they own, and how they are isolated from each other.
 
 mod neighbors;
+mod readers;
 mod shares;
 
 use std::io::Cursor;

@@ -1,7 +1,7 @@
 //! Roles, their memberships, and the settings of roles and databases.
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::{BACKEND_ROLE, SqlError, SqlResult};
+use aerodb_sql::{BACKEND_ROLE, READ_ALL_ROLE, SqlError, SqlResult};
 
 use super::connection_objects::is_at_exposure;
 use super::grants::read_roles;
@@ -11,7 +11,8 @@ use super::unapplied::report_missing_role;
 use crate::model::API_ROLES;
 use crate::model::grants::GrantObject;
 use crate::model::roles::{
-    AUTHENTICATOR, INHERITING_INTERNAL_ROLES, SERVICE_ROLE, is_built_in, is_internal_role,
+    AUTHENTICATOR, CLIENT_ROLES, INHERITING_INTERNAL_ROLES, SERVICE_ROLE, is_built_in,
+    is_internal_role,
 };
 use crate::rendering::settings::ROLE_SETTINGS;
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
@@ -35,7 +36,9 @@ impl DefinitionReader {
 
     pub(crate) fn create_role(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let name = cursor.read_name()?;
-        if is_built_in(&name) || self.model.roles.contains(&name) {
+        // An earlier release can have stored a role of this name.
+        let is_predefined = name == READ_ALL_ROLE && self.is_strict();
+        if is_built_in(&name) || is_predefined || self.model.roles.contains(&name) {
             return Err(SqlError::new(
                 sqlstate::DUPLICATE_OBJECT,
                 format!("role \"{name}\" already exists"),
@@ -132,7 +135,9 @@ impl DefinitionReader {
                 self.model.functions.iter().any(|it| it.owner.as_ref() == Some(&name));
             let has_defaults = self.list_default_grantees().contains(&name);
             let is_owner = self.model.list_owners().iter().any(|(_, owner)| *owner == name);
-            if user.is_some() || owns_function || is_owner || has_defaults || is_built_in(&name) {
+            let is_fixed =
+                is_built_in(&name) || (name == READ_ALL_ROLE && !self.model.roles.contains(&name));
+            if user.is_some() || owns_function || is_owner || has_defaults || is_fixed {
                 let message = format!("role \"{name}\" cannot be dropped: objects depend on it");
                 return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message));
             }
@@ -181,10 +186,30 @@ impl DefinitionReader {
         Ok(())
     }
 
+    /// Fails if `GRANT role TO member` would make a role of the API's clients a member of
+    /// `pg_read_all_data`. `NOINHERIT` is no exception, because it can change later.
+    fn refuse_reading_clients(&self, role: &str, member: &str) -> SqlResult<()> {
+        let roles = &self.model.roles;
+        if !roles.list_all_groups(role).contains(READ_ALL_ROLE) {
+            return Ok(());
+        }
+        let becomes_client = member == AUTHENTICATOR && role != READ_ALL_ROLE;
+        let is_client = CLIENT_ROLES.contains(&member)
+            || roles.list_assumable().any(|it| roles.list_all_groups(it).contains(member));
+        if becomes_client || is_client {
+            let alternative = "Grant SELECT on each table that clients need.";
+            return Err(refuse("pg_read_all_data for a role of the API's clients", alternative));
+        }
+        Ok(())
+    }
+
     /// Applies `GRANT role TO member`, or its `REVOKE`. As in PostgREST, the memberships of
     /// `authenticator` decide which roles API requests can have.
     fn change_membership(&mut self, role: &str, member: &str, is_granted: bool) -> SqlResult<()> {
         self.require_grantees(&[role.to_owned(), member.to_owned()], is_granted)?;
+        if is_granted {
+            self.refuse_reading_clients(role, member)?;
+        }
         // Dumps list these members. They are implied, so that they end if clients get the role.
         if role == BACKEND_ROLE
             && is_granted
@@ -214,12 +239,15 @@ impl DefinitionReader {
                 }
             }
         }
+        // An import has no logins, and must not lose the memberships of client roles over this one.
+        let grants_reading =
+            role == READ_ALL_ROLE && self.stores_owners() && !member.starts_with("pg_");
         if is_internal_role(member) {
             let inherits = is_for_clients && INHERITING_INTERNAL_ROLES.contains(&member);
             if !inherits {
                 return Ok(());
             }
-        } else if is_built_in(member) || !is_for_clients {
+        } else if is_built_in(member) || !(is_for_clients || grants_reading) {
             let alternative = "Grant privileges on objects directly to each role.";
             return Err(refuse("this role membership", alternative));
         }

@@ -12,7 +12,7 @@ use aerodb_proto::{SqlOwnerGrant, SqlOwnerRole};
 use aerodb_sql::{BACKEND_ROLE, RowCondition, SqlResult};
 
 use crate::model::grants::GrantObject;
-use crate::model::names::EXTENSIONS_SCHEMA;
+use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
 use crate::model::table_parts::{PolicyStatement, ROW_OPERATIONS};
 use crate::model::{DefinitionModel, ModelTable};
 use crate::syntax::cursor::{exceed, refuse};
@@ -101,8 +101,13 @@ impl DefinitionModel {
         grantees.insert(BACKEND_ROLE);
         let is_subject_to_policies = !self.roles.get(role).bypasses_policies;
         let usage = self.grants.list_usage().filter(|(_, holder)| grantees.contains(*holder));
-        let schemas: BTreeSet<_> =
+        let mut schemas: BTreeSet<_> =
             usage.map(|(schema, _)| schema).chain([EXTENSIONS_SCHEMA]).collect();
+        let reads_all = self.reads_all_data(role);
+        if reads_all {
+            let all = self.tables.keys().map(|key| key.schema.as_str());
+            schemas.extend(all.filter(|schema| is_app_schema(schema)));
+        }
         let mut grants = Vec::new();
         let mut owned_collections = Vec::new();
         for (key, table) in
@@ -111,10 +116,14 @@ impl DefinitionModel {
             let is_owned = self.find_relation_owner(key).is_some_and(|it| grantees.contains(it));
             owned_collections.extend(is_owned.then(|| table.name_collection(key)));
             let is_exempt = is_owned && !self.is_row_security_forced(key);
+            let is_readable = reads_all && self.is_open_to_readers(key);
             for operation in ROW_OPERATIONS {
-                let Some(columns) = find_granted_columns(table, operation, &grantees) else {
-                    continue;
+                let columns = if is_readable && operation == "select" {
+                    Some(Vec::new())
+                } else {
+                    find_granted_columns(table, operation, &grantees)
                 };
+                let Some(columns) = columns else { continue };
                 // An insert also needs the privilege on the sequence that generates the table's
                 // IDs.
                 if operation == "insert" && !self.can_use_id_counter(key, &grantees) {

@@ -60,6 +60,19 @@ impl DefinitionModel {
         grantees
     }
 
+    /// Whether `role` has the privileges of `pg_read_all_data`.
+    pub(crate) fn reads_all_data(&self, role: &str) -> bool {
+        self.list_grantees(role).contains(aerodb_sql::READ_ALL_ROLE)
+    }
+
+    /// Whether `key` is a table that `pg_read_all_data` covers. A materialized view is not: its
+    /// query runs with its owner's rights, so it can hold rows of `auth.users` or the vault.
+    pub(crate) fn is_open_to_readers(&self, key: &aerodb_sql::FullName) -> bool {
+        self.tables.contains_key(key)
+            && crate::model::names::is_app_schema(&key.schema)
+            && self.find_query_view(key).is_none()
+    }
+
     /// Whether `role` has `USAGE` on the schema `storage`. A custom role needs a grant only if it
     /// inherits from a role that has lost the privilege.
     pub(crate) fn can_use_storage(&self, role: &str) -> bool {

@@ -4,8 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{BACKEND_ROLE, SqlCatalog, SqlTable};
+use super::view::find_program;
+use super::{BACKEND_ROLE, SqlCatalog, SqlTable, SqlView, TriggerAction};
 use crate::base::{SqlResult, sqlstate};
+use crate::syntax::tree::QualifiedName;
 
 /// A role that logs in, or whose objects a login has changed. Its code is not trusted, so it never
 /// runs with more rights than the role has.
@@ -57,6 +59,31 @@ impl LoginCatalog {
 }
 
 impl SqlCatalog {
+    /// Whether `schema` belongs to the app, and not to a service or to PostgreSQL.
+    pub(crate) fn is_schema_of_app(&self, schema: &str) -> bool {
+        schema == "public" || (schema != "storage" && self.schema_grantees.contains_key(schema))
+    }
+
+    /// Whether `name` is a materialized view in the query of a stored view.
+    fn is_materialized_view(&self, name: &QualifiedName) -> bool {
+        self.find_readable_table(name, None).is_ok_and(|table| {
+            self.triggers(table).iter().any(|it| it.action == TriggerAction::Materialized)
+        })
+    }
+
+    /// Whether `view` and the relations that its own query names all belong to the app. A
+    /// materialized view does not count, because it can hold anything that its owner can read.
+    pub(crate) fn reads_only_app_data(&self, view: &SqlView) -> bool {
+        let Ok(program) = find_program(&view.query) else { return false };
+        self.is_schema_of_app(&view.definition.schema)
+            && program.summary.relations.iter().all(|relation| match &relation.schema {
+                _ if self.is_materialized_view(relation) => false,
+                Some(schema) => self.is_schema_of_app(schema),
+                // Such a name is in `public`, unless it is that of a system catalog.
+                None => !relation.name.starts_with("pg_"),
+            })
+    }
+
     /// Fails unless the role `login` can give `value` to the parameter with this lowercase name.
     pub fn authorize_login_setting(&self, login: &str, name: &str, value: &str) -> SqlResult<()> {
         let mut assumable = self.logins.roles.get(login).into_iter().flat_map(|it| &it.assumable);

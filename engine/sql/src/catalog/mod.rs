@@ -63,6 +63,8 @@ const DEFAULT_GRANTEES: [&str; 4] = ["public", "anon", "authenticated", "service
 /// The grantee that stands for `PUBLIC` without the API's clients. Revoking a privilege from
 /// `PUBLIC` also revokes it from this role.
 pub const BACKEND_ROLE: &str = "aerodb_backend";
+/// The predefined role whose members can read all tables, views and sequences of the app.
+pub const READ_ALL_ROLE: &str = "pg_read_all_data";
 /// The setting that opens the objects that connections create to the API's clients.
 pub const EXPOSE_CONNECTION_OBJECTS: &str = "aerodb.expose_connection_objects";
 /// The setting that gives Supabase's default grants to the objects that scripts, migrations and

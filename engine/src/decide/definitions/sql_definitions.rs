@@ -286,6 +286,10 @@ fn replace_definitions(
     if access.is_some_and(|it| it.roles.iter().any(|role| role.connection_limit.is_some())) {
         overlay.require_level(proto::FEATURE_LEVEL_12, "CONNECTION LIMIT")?;
     }
+    let mut groups = access.into_iter().flat_map(|it| &it.roles).flat_map(|role| &role.groups);
+    if groups.any(|group| group == aerodb_sql::READ_ALL_ROLE) {
+        overlay.require_level(proto::FEATURE_LEVEL_12, "GRANT pg_read_all_data")?;
+    }
     let mut effects = Vec::from_iter(system::ensure(overlay, &sql_collection(), writer.stamp)?);
     let Some(record) = overlay.catalog().get(SQL_COLLECTION).cloned() else {
         return Err(refusal("internal", "the system collection for SQL is missing").into());

@@ -39,6 +39,9 @@ pub(super) fn require_select(
     key: &FullName,
 ) -> SqlResult<()> {
     let table = model.find_parent(key).unwrap_or_else(|| key.clone());
+    if grantees.contains(aerodb_sql::READ_ALL_ROLE) && model.is_open_to_readers(&table) {
+        return Ok(());
+    }
     let grants = if let Some(table) = model.tables.get(&table) {
         table.grants.clone()
     } else if let Some(view) = model.views.get(key) {

@@ -12,6 +12,7 @@ use aerodb_sql::{ObjectClass, SqlError, SqlResult, SqlValue};
 use super::names::report_missing;
 use super::{FunctionCall, FunctionTable};
 use crate::model::grants::{COLUMN_PRIVILEGES, TABLE_PRIVILEGES};
+use crate::model::names::is_app_schema;
 use crate::model::roles::READ_ONLY_ROLE;
 use crate::model::{AnnotationKind, ObjectName};
 use crate::syntax::cursor::refuse;
@@ -91,7 +92,8 @@ impl FunctionCall<'_> {
             return Ok(CatalogCell::default());
         };
         let mut role_privileges = self.catalog.list_held(role, &grants);
-        if role == READ_ONLY_ROLE {
+        let reads_all = is_app_schema(schema) && self.catalog.model.reads_all_data(role);
+        if role == READ_ONLY_ROLE || reads_all {
             role_privileges.push(if applicable == SCHEMA_PRIVILEGES { "usage" } else { "select" });
         }
         let mut is_allowed = is_superuser(role) || administers_schema(role, schema);

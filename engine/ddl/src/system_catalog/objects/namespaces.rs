@@ -31,7 +31,8 @@ pub(super) const CLOSED_SCHEMAS: [&str; 2] = ["supabase_migrations", "vault"];
 pub(super) const EXTENSION_SCHEMAS: [(&str, &str); 2] = [("pg_cron", "cron"), ("pg_net", "net")];
 const SERVICE_ROLES: &str = "anon authenticated service_role authenticator supabase_admin \
                              supabase_auth_admin supabase_storage_admin supabase_realtime_admin \
-                             supabase_read_only_user dashboard_user aerodb_backend";
+                             supabase_read_only_user dashboard_user aerodb_backend \
+                             pg_read_all_data";
 
 /// The default version of an extension. It does not imply that AeroDB has all of its features.
 pub(crate) fn find_extension_version(name: &str) -> Option<&'static str> {

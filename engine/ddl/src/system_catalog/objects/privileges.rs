@@ -12,6 +12,7 @@ use crate::model::grants::{
     FutureKind, GrantObject, GrantSet, INERT_PRIVILEGES, SEQUENCE_PRIVILEGES, TABLE_PRIVILEGES,
     is_inert,
 };
+use crate::model::names::is_app_schema;
 use crate::model::roles::{AUTHENTICATOR, CLIENT_ROLES, SERVICE_ROLE};
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::{AnnotationKind, ObjectName, ObjectPart, is_key};
@@ -319,6 +320,18 @@ impl CatalogSnapshot {
 
     /// Whether `information_schema` shows a row to a role, which needs a privilege in force.
     pub(crate) fn can_see(&self, role: &str, subject: RowSubject) -> bool {
+        if self.model.reads_all_data(role) {
+            let schema = match &subject {
+                RowSubject::Relation(oid) | RowSubject::Column { relation: oid, .. } => {
+                    self.relations().get(*oid).map(|it| it.schema())
+                }
+                RowSubject::Schema(oid) => self.find_schema_name(*oid),
+                _ => None,
+            };
+            if schema.is_some_and(is_app_schema) {
+                return true;
+            }
+        }
         let grants = match subject {
             RowSubject::Unrestricted => return true,
             RowSubject::Grantee(oid) => {

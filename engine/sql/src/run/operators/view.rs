@@ -3,12 +3,22 @@
 
 use crate::base::{FullName, SqlResult, sqlstate};
 use crate::catalog::names::quote_key;
-use crate::catalog::{BACKEND_ROLE, SqlTable, TriggerAction};
+use crate::catalog::{BACKEND_ROLE, SqlTable, SqlView, TriggerAction};
 use crate::plan::{BarrierPlan, ViewUse};
 use crate::run::{QueryFrame, RowSink, SqlSession};
 use crate::syntax::keywords::RowOperation;
 
 impl<'a> SqlSession<'a> {
+    /// Whether `pg_read_all_data` lets the current role read `view`, which is among the `views` of
+    /// a statement. With its owner's rights, a view could reveal `auth.users` or the vault, so
+    /// neither it nor a view that is read with those rights may name such a relation.
+    fn is_view_open_to_reader(&self, view: &SqlView, views: &[ViewUse]) -> bool {
+        let catalog = self.catalog;
+        self.reads_all_data()
+            && catalog.reads_only_app_data(view)
+            && views.iter().all(|it| !it.as_owner || catalog.reads_only_app_data(&it.view))
+    }
+
     /// Checks that the current role has the privileges that the statement needs on each view.
     pub(in crate::run) fn authorize_views(&self, views: &[ViewUse]) -> SqlResult<()> {
         for ViewUse { view, is_nested, as_owner, write, writes_as_owner } in views {
@@ -26,6 +36,7 @@ impl<'a> SqlSession<'a> {
                 ["public", BACKEND_ROLE, "service_role"].iter().any(|it| grantees.contains(*it))
             } else {
                 self.is_granted(grantees)
+                    || (write.is_none() && self.is_view_open_to_reader(view, views))
             };
             if !as_owner && !is_granted {
                 let error = error!(

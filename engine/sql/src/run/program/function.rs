@@ -14,7 +14,7 @@ use super::path_owner::PathOwner;
 use super::{ControlFlow, ProgramRun};
 use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::catalog::grant_hints::{name_function, render_grant, suggest_grants};
-use crate::catalog::{BACKEND_ROLE, SqlFunction, SqlTrigger};
+use crate::catalog::{BACKEND_ROLE, READ_ALL_ROLE, SqlFunction, SqlTrigger};
 use crate::plan::{ProgramCache, ProgramUse};
 use crate::run::SqlSession;
 use crate::run::write::RowChange;
@@ -78,6 +78,13 @@ impl SqlSession<'_> {
             || (is_user && grantees.contains("authenticated"))
     }
 
+    /// Whether the current role has the privileges of `pg_read_all_data`. No client of the API can.
+    pub(crate) fn reads_all_data(&self) -> bool {
+        let held = self.host.list_role_grantees().unwrap_or_default();
+        held.iter().any(|role| role == READ_ALL_ROLE)
+            && self.list_authors().iter().all(|author| author.grantees.contains(READ_ALL_ROLE))
+    }
+
     /// Whether the current role is one that no anonymous caller or user of the app can have.
     fn is_backend_role(&self) -> bool {
         self.host.list_role_grantees().is_some()
@@ -101,7 +108,9 @@ impl SqlSession<'_> {
     /// Fails unless the current role has `USAGE` on `schema`.
     pub(crate) fn authorize_schema(&self, schema: &str) -> SqlResult<()> {
         let grantees = self.catalog.schema_grantees.get(schema);
-        if grantees.is_some_and(|grantees| !self.is_granted_to_request(grantees)) {
+        if grantees.is_some_and(|grantees| !self.is_granted_to_request(grantees))
+            && !(self.reads_all_data() && self.catalog.is_schema_of_app(schema))
+        {
             bail!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for schema {schema}");
         }
         Ok(())

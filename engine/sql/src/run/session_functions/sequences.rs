@@ -165,7 +165,8 @@ fn can_select(session: &SqlSession<'_>, name: &str) -> bool {
         return false;
     }
     let grantees = session.catalog.sequence_grantees.get(&key);
-    session.has_owner_rights() || grantees.is_some_and(|it| session.is_granted(it))
+    session.has_owner_rights()
+        || grantees.is_some_and(|it| session.is_granted(it) || session.reads_all_data())
 }
 
 /// Implements `read_sequence(schema, name)`.

@@ -39,6 +39,7 @@ pub fn read_catalog(view: &StateView) -> StoredCatalog {
         unapplied: UnappliedStatements::Refuse,
         now_micros: view.time_ms().cast_signed() * 1_000,
         zone: read_zone(view),
+        feature_level: view.feature_level(),
         cache: PLANNER_CACHE.clone(),
         has_native_policies: view
             .collections()

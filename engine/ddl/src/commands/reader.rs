@@ -102,6 +102,8 @@ pub(crate) struct DefinitionReader {
     pub(crate) has_converted_files: bool,
     /// See `StoredCatalog::has_native_policies`.
     pub(crate) has_native_policies: bool,
+    /// See `StoredCatalog::feature_level`.
+    pub(crate) feature_level: u32,
     /// The statement is being expanded with `session_replication_role = replica`.
     pub(crate) is_replica: bool,
     pub(crate) initial_grants: InitialGrants,
@@ -152,6 +154,7 @@ impl DefinitionReader {
             open_sequences: BTreeSet::new(),
             has_converted_files: false,
             has_native_policies: false,
+            feature_level: 0,
             is_replica: false,
             initial_grants: InitialGrants::All,
             author: DefinitionAuthor::Script,

@@ -160,7 +160,10 @@ impl DefinitionReader {
         key: &FullName,
         state: TriggerState,
     ) -> SqlResult<()> {
-        if state == TriggerState::Disabled && cursor.is_at("all") {
+        if state == TriggerState::Disabled
+            && cursor.is_at("all")
+            && self.feature_level < aerodb_proto::FEATURE_LEVEL_12
+        {
             self.check_no_key_actions(key)?;
         }
         let includes_keys = cursor.is_at("all") || cursor.is_after_comment(REPLACED_ALL_COMMENT);
@@ -176,8 +179,8 @@ impl DefinitionReader {
         self.switch_named_triggers(key, name, state)
     }
 
-    /// In PostgreSQL, `DISABLE TRIGGER ALL` also suspends foreign keys. Here they stay in force, so
-    /// a script that reloads the table would delete or change the referencing rows.
+    /// In PostgreSQL, `DISABLE TRIGGER ALL` also suspends foreign keys. A leader of release 0.4.0
+    /// runs their actions, so reloading the table would delete or change the referencing rows.
     fn check_no_key_actions(&self, target: &FullName) -> SqlResult<()> {
         for key in self.model.tables.values().flat_map(|table| &table.foreign_keys) {
             if key.table == *target

@@ -1,8 +1,8 @@
 //! Plans `DISABLE TRIGGER ALL` in a script that enables the triggers again, as a backfill does.
 //!
-//! PostgreSQL then also suspends the actions of the foreign keys that reference the table, which
-//! AeroDB cannot. The statement therefore runs as `DISABLE TRIGGER USER`, and the script is refused
-//! only if a statement in between could start such an action.
+//! PostgreSQL then also suspends the actions of the foreign keys that reference the table, which a
+//! leader of release 0.4.0 cannot. The statement therefore runs as `DISABLE TRIGGER USER`, and the
+//! script is refused before it runs if a statement in between could start such an action.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -77,6 +77,8 @@ pub struct StoredCatalog {
     pub cache: PlannerCache,
     /// Whether a collection that SQL did not create has policies, and so can be open to clients.
     pub has_native_policies: bool,
+    /// The feature level of the cluster, which tells what every possible leader enforces.
+    pub feature_level: u32,
     /// The roles that users have. Needed only to convert the former access rules.
     pub user_roles: BTreeSet<String>,
 }

@@ -279,6 +279,7 @@ impl<'s> StoredState<'s> {
         reader.connection_login = self.stored.connection_login.clone();
         reader.unapplied = self.stored.unapplied;
         reader.has_native_policies = self.stored.has_native_policies;
+        reader.feature_level = self.stored.feature_level;
         reader
     }
 }

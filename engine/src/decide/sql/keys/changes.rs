@@ -46,8 +46,9 @@ pub(in crate::decide::sql) struct DocumentChange {
     pub(in crate::decide::sql) origin: ChangeOrigin,
     /// Whether a foreign key action, such as `ON DELETE CASCADE`, made this write.
     pub(in crate::decide::sql) is_action: bool,
-    /// Whether it was made with `session_replication_role = replica`.
-    pub(in crate::decide::sql) is_replica: bool,
+    /// Whether PostgreSQL would enforce no foreign key for it: it was made with
+    /// `session_replication_role = replica`, or under `DISABLE TRIGGER ALL` on its table.
+    pub(in crate::decide::sql) suspends_keys: bool,
     /// Its number among the writes of its statement, from 1.
     pub(in crate::decide::sql) position: usize,
 }
@@ -89,7 +90,7 @@ impl SpooledItem for DocumentChange {
                 encoder.write_bytes(&record.encode());
             }
         }
-        encoder.write_bool(self.is_replica);
+        encoder.write_bool(self.suspends_keys);
         encoder.write_number(self.position);
     }
 
@@ -102,7 +103,7 @@ impl SpooledItem for DocumentChange {
             new: decode_version(decoder)?,
             origin: ChangeOrigin::classify(is_native, is_action),
             is_action,
-            is_replica: decoder.read_bool()?,
+            suspends_keys: decoder.read_bool()?,
             position: decoder.read_number()?,
         })
     }

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-use aerodb_proto::SqlKeyAction;
+use aerodb_proto::{SqlAnnotationKind, SqlKeyAction};
 use aerodb_sql::{CascadeAction, RowOperation, SpooledList, SqlMeter, SqlResult};
 
 use super::changes::{ChangeOrigin, DocumentChange, DocumentVersion};
@@ -73,6 +73,8 @@ pub(in crate::decide::sql) struct ConstraintQueue {
     pub(in crate::decide::sql) is_native: bool,
     /// Whether it runs with `session_replication_role = replica`.
     pub(in crate::decide::sql) is_replica: bool,
+    /// Whether it repeats the checks that earlier statements have deferred.
+    pub(in crate::decide::sql) is_rechecking: bool,
     /// Set once the statement has written its own rows. Later writes come from foreign key actions.
     pub(in crate::decide::sql) is_cascading: bool,
     /// Whether several parts of the statement write, such as CTEs.
@@ -114,6 +116,13 @@ fn may_affect_keys(catalog: &Catalog, change: &DocumentChange, direction: KeyDir
     }
 }
 
+/// Whether `DISABLE TRIGGER ALL` applies to the table of `collection`.
+pub(in crate::decide::sql) fn has_disabled_keys(catalog: &Catalog, collection: u32) -> bool {
+    let table = catalog.by_id(collection).and_then(|it| it.sql_table.as_deref());
+    let parts = table.into_iter().flat_map(|it| &it.identities).flat_map(|it| &it.parts);
+    parts.flat_map(|it| &it.annotations).any(|it| it.kind() == SqlAnnotationKind::DisabledKeys)
+}
+
 impl ConstraintQueue {
     /// Records the write that was counted last.
     pub(in crate::decide::sql) fn add(
@@ -126,16 +135,21 @@ impl ConstraintQueue {
         let is_action = self.is_cascading;
         let origin = ChangeOrigin::classify(self.is_native, is_action);
         let position = self.write_count;
-        let is_replica = self.is_replica;
-        let change =
-            DocumentChange { collection, old, new, origin, is_action, is_replica, position };
+        let suspends_keys = self.is_replica;
+        let mut change =
+            DocumentChange { collection, old, new, origin, is_action, suspends_keys, position };
         if !self.found_keys.is_empty() && may_affect_keys(catalog, &change, KeyDirection::Incoming)
         {
             self.found_keys.clear();
         }
-        if (change.new.is_some()
-            && catalog.indexes(collection).iter().any(|it| it.definition.unique))
-            || KeyDirection::ALL.into_iter().any(|it| may_affect_keys(catalog, &change, it))
+        let affects_keys =
+            KeyDirection::ALL.into_iter().any(|it| may_affect_keys(catalog, &change, it));
+        if affects_keys && has_disabled_keys(catalog, collection) {
+            change.suspends_keys = true;
+        }
+        if affects_keys
+            || (change.new.is_some()
+                && catalog.indexes(collection).iter().any(|it| it.definition.unique))
         {
             self.changes.push(Arc::new(change));
         }

@@ -156,6 +156,7 @@ impl OverlayHost<'_, '_> {
     fn check_pending(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
         let mut changes = std::mem::take(&mut self.writer.overlay.sql.deferred.changes);
         self.begin_statement();
+        self.statement.constraints.is_rechecking = true;
         let result =
             (0..changes.len()).try_for_each(|at| self.check_again(changes.read(at)?, meter));
         self.end_statement();

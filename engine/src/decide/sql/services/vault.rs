@@ -88,7 +88,7 @@ impl OverlayHost<'_, '_> {
             new: now.map(|record| DocumentVersion::new(&id, record)),
             origin: ChangeOrigin::Sql,
             is_action: false,
-            is_replica: false,
+            suspends_keys: false,
             position: 0,
         };
         self.check_unique_keys(&written.into(), meter)?;

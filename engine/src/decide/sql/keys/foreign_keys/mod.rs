@@ -11,7 +11,7 @@ mod sides;
 
 use std::sync::Arc;
 
-use aerodb_proto::{Refusal, SqlAnnotationKind, SqlKeyAction};
+use aerodb_proto::{Refusal, SqlKeyAction};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{LockMode, RowOperation, SqlError, SqlMeter};
 
@@ -21,7 +21,7 @@ pub(in crate::decide::sql) use found::FoundKeys;
 use sides::{KeySide, KeyValue};
 
 use super::changes::{ChangeOrigin, DocumentChange};
-use super::constraints::ConstraintScope;
+use super::constraints::{ConstraintScope, has_disabled_keys};
 use super::unique_keys::describe_key;
 use crate::catalog::sql::errors::unsupported;
 use crate::decide::sql::host::{HostError, OverlayHost};
@@ -75,10 +75,11 @@ impl KeyTask {
         self.key.find_action(&self.change)
     }
 
-    /// Whether the value was removed in replica mode, where PostgreSQL runs no action or check.
-    /// A reference cannot be left dangling here, so it is checked when the transaction ends.
+    /// Whether the value was removed in replica mode or under `DISABLE TRIGGER ALL`, where
+    /// PostgreSQL runs no action or check. A reference cannot be left dangling here, so it is
+    /// checked when the transaction ends.
     fn is_suspended(&self) -> bool {
-        self.change.is_replica && self.direction == KeyDirection::Incoming
+        self.change.suspends_keys && self.direction == KeyDirection::Incoming
     }
 
     /// The operation that has removed the value, for an incoming key.
@@ -151,7 +152,12 @@ impl OverlayHost<'_, '_> {
         let Some(referrer) = referrer else { return Ok(()) };
         // A dump can load a row before the one that it references.
         let may_precede = self.skipping_mode.is_load() && task.direction == KeyDirection::Outgoing;
+        // The table's triggers can still be disabled at the commit, where the check is final.
+        let waits_for_commit = change.suspends_keys
+            && change.origin == ChangeOrigin::Sql
+            && !self.statement.constraints.is_rechecking;
         if may_precede
+            || waits_for_commit
             || (self.skipping_mode == aerodb_sql::TriggerMode::Replica && task.is_suspended())
         {
             self.defer_check(change)?;
@@ -240,10 +246,7 @@ impl OverlayHost<'_, '_> {
         {
             return true;
         }
-        let catalog = self.writer.overlay.catalog();
-        let table = catalog.by_id(task.change.collection).and_then(|it| it.sql_table.as_deref());
-        let parts = table.into_iter().flat_map(|it| &it.identities).flat_map(|it| &it.parts);
-        parts.flat_map(|it| &it.annotations).any(|it| it.kind() == SqlAnnotationKind::DisabledKeys)
+        has_disabled_keys(self.writer.overlay.catalog(), task.change.collection)
     }
 
     /// The value of `task`, as in `Key (team)=(9)`, if the caller can read the whole written table.
@@ -288,8 +291,10 @@ impl OverlayHost<'_, '_> {
         let referrer = self.name_table(key.referencing.collection());
         let target = self.name_table(key.referenced.collection());
         if task.is_suspended() {
-            let message =
-                format!("replica mode cannot leave dangling references in \"{referrer}\"");
+            let message = format!(
+                "replica mode and DISABLE TRIGGER ALL cannot leave dangling references in \
+                 \"{referrer}\""
+            );
             let hint = "Delete the referencing rows first, or in the same transaction.";
             return Ok(unsupported(message, hint).with_constraint(&key.name));
         }

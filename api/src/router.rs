@@ -48,8 +48,11 @@ pub(crate) static ALERT_DEPENDENCIES: alerts::AlertDependencies = alerts::AlertD
 };
 
 /// The project files of other services that SQL definitions depend on.
-pub(crate) static SQL_DEPENDENCIES: sql::SqlDependencies =
-    sql::SqlDependencies { queries: &postgrest::QueriesProject, buckets: &storage::BucketsProject };
+pub(crate) static SQL_DEPENDENCIES: sql::SqlDependencies = sql::SqlDependencies {
+    queries: &postgrest::QueriesProject,
+    buckets: &storage::BucketsProject,
+    list_trigger_filters: functions::list_trigger_filters,
+};
 
 /// How auth hooks reach functions and URLs.
 pub(crate) static HOOK_TRANSPORT: auth::HookTransport = auth::HookTransport {

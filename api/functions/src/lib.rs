@@ -92,6 +92,7 @@ pub use node::{LocalApi, start};
 pub use own_url::InProcessRequest;
 pub use project::FunctionsProject;
 pub use readiness::list_readiness_issues;
+pub use triggers::list_trigger_filters;
 
 /// The routes of `/admin`.
 pub fn admin_routes() -> OpenApiRouter<ApiState> {

@@ -355,6 +355,34 @@ pub(super) fn replace_triggers(
     Ok(write)
 }
 
+/// The filters of the triggers on the collection `name`, as JSON. Each follows a description of the
+/// function or webhook that has it.
+///
+/// # Errors
+/// If the state cannot be read.
+pub fn list_trigger_filters(
+    view: &StateView,
+    name: &str,
+) -> Result<Vec<(String, String)>, Problem> {
+    let mut filters = Vec::new();
+    let mut add = |owner: String, triggers: &[Trigger]| {
+        for trigger in triggers {
+            if let Trigger::Database { collection, filter: Some(filter), .. } = trigger
+                && collection == name
+            {
+                filters.push((owner.clone(), filter.to_string()));
+            }
+        }
+    };
+    for function in super::record::all(view)? {
+        add(format!("the function {:?}", function.name), &function.settings.triggers);
+    }
+    for webhook in super::webhooks::stored(view)? {
+        add(format!("the webhook {:?}", webhook.id), &webhook.triggers);
+    }
+    Ok(filters)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,6 +3,7 @@
 
 mod collections;
 pub mod column_changes;
+pub mod column_fields;
 pub mod credential;
 pub mod delayed_jobs;
 pub mod field_access;

@@ -16,6 +16,7 @@ use aerodb_proto as proto;
 use proto::catalog_change::Change;
 
 use super::columns::{RemappedTable, ReplacedNames};
+use super::moved_fields::check_moved_fields;
 pub(crate) use super::ownership::OBJECTS;
 use super::ownership::{changes_file_policies, list_native_policies};
 use super::renamed_lookups::{list_lookup_changes, rename_lookups};
@@ -182,6 +183,9 @@ fn list_table_changes(
     // `DROP TABLE` followed by `CREATE TABLE` starts over, unlike a change of the primary key.
     let changes_key = change.requires_empty.is_some() || names.renamed.contains_key(name);
     let existing = existing.filter(|_| !change.is_recreated || changes_key);
+    if existing.is_some() {
+        check_moved_fields(state, view, change)?;
+    }
     let remapped =
         existing.as_ref().map(|(before, it)| RemappedTable::new(view, it, before, change, names));
     let remapped = remapped.transpose()?;

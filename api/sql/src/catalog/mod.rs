@@ -6,6 +6,7 @@ pub(crate) mod changes;
 pub(crate) mod columns;
 pub mod guard;
 pub(crate) mod migration_records;
+mod moved_fields;
 pub(crate) mod ownership;
 pub(crate) mod policy_bodies;
 pub(crate) mod renamed_lookups;

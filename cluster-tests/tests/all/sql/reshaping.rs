@@ -91,3 +91,18 @@ async fn a_reverted_migration_restores_a_replaced_key_sequence() -> Result<()> {
     run_file(&cluster, directory.path(), &failing, 1).await?;
     expect_rows(&cluster.client(1), "select nextval('cards_id_seq')", json!([[4]])).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_column_cannot_take_a_field_that_a_native_policy_names() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    cluster.define_sql("create table ports (id int primary key, _name text, _kind text)").await?;
+    let service = cluster.client(1);
+    let policy = json!({ "name": "open", "operation": "select", "using": { "name": "public" } });
+    service.post("/admin/collections/ports/policies", &policy).await?.ok()?;
+
+    for statement in ["alter table ports add name text", "alter table ports rename _kind to name"] {
+        let response = service.run_sql(statement).await?;
+        ensure!(response.body["sql"]["sqlstate"] == "2BP01", "{statement}: {response}");
+    }
+    service.query_rows("alter table ports add kind text").await.map(drop)
+}

@@ -105,6 +105,7 @@ pub(crate) fn is_local_change(before: &DefinitionModel, after: &DefinitionModel)
         }
         let added = new.columns.strip_prefix(old.columns.as_slice());
         added.is_some_and(|added| added.iter().all(|column| !column.has_sequence()))
+            && new.list_field_names().starts_with(&old.list_field_names())
             && old.collection == new.collection
             && old.primary_key == new.primary_key
             && old.foreign_keys == new.foreign_keys

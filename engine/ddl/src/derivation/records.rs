@@ -17,7 +17,7 @@ use super::codec::encode_table;
 use super::differences::list_triggers;
 use super::foreign_keys::{describe_foreign_key, has_reference, list_referrers};
 use crate::model::grants::GrantObject;
-use crate::model::names::{free_name, name_field};
+use crate::model::names::free_name;
 use crate::model::roles::SERVICE_ROLE;
 use crate::model::table_parts::{ConstraintTiming, IntegerForm, ROW_OPERATIONS};
 use crate::model::{DefinitionModel, ModelColumn, ModelFunction, ModelTable, ValueSource};
@@ -340,13 +340,10 @@ fn is_id(table: &ModelTable, column: &str) -> bool {
     table.primary_key == [column]
 }
 
-/// The field that stores a column, if it does not have the column's name.
+/// The field that stores a column, if it is the ID or does not have the column's name.
 fn find_own_field(table: &ModelTable, column: &str) -> Option<String> {
-    if is_id(table, column) {
-        Some("id".to_owned())
-    } else {
-        Some(name_field(column)).filter(|field| field != column)
-    }
+    let field = table.name_field(column);
+    (is_id(table, column) || field != column).then_some(field)
 }
 
 pub(crate) fn describe_column(

@@ -14,7 +14,7 @@ use aerodb_sql::{
 };
 
 use super::native_table::TableTranslation;
-use crate::model::names::{free_name, name_field};
+use crate::model::names::free_name;
 use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
 use crate::model::table_parts::ConstraintTiming;
 use crate::model::{DefinitionModel, ModelIndex, ModelTable};
@@ -96,7 +96,7 @@ fn add_lookup_index(
             && TYPES.contains(&name.split('(').next().unwrap_or_default())
             && !name.ends_with("[]")
     });
-    let Some(path) = columns.next().map(|column| name_field(&column.name)) else { return };
+    let Some(path) = columns.next().map(|column| table.name_field(&column.name)) else { return };
     let starts = |built: &Index| {
         built.filter.is_empty() && built.fields.first().is_some_and(|it| it.path == path)
     };

@@ -44,7 +44,7 @@ fn describe_index(table: &ModelTable, index: &ModelIndex) -> Option<Index> {
         } else {
             TextAnalysis::load(language, true)
         };
-        let fields = vec![TextField { path: column.name.clone(), weight: 1 }];
+        let fields = vec![TextField { path: table.name_field(&column.name), weight: 1 }];
         let text = define_text_index(analysis.language(), analysis.version(), fields);
         Index { text: Some(text), ..Index::default() }
     };
@@ -52,7 +52,7 @@ fn describe_index(table: &ModelTable, index: &ModelIndex) -> Option<Index> {
         "gin" | "gist" if key.is_expression => {
             let expression = parse_expression(&key.source).ok()?;
             let column = table.find_column(&find_searched_column(&expression)?)?;
-            // Skip the columns that are not stored in a field of their own name.
+            // Skip the document ID, and any other column `id`.
             let is_plain = column.name != "id" && table.primary_key != [column.name.as_str()];
             is_plain.then_some(describe_text(column, find_language(&key.source)?))
         }
@@ -76,7 +76,7 @@ fn describe_index(table: &ModelTable, index: &ModelIndex) -> Option<Index> {
                 _ => return None,
             };
             let vector = VectorIndex {
-                path: column.name.clone(),
+                path: table.name_field(&column.name),
                 dimensions,
                 distance: distance.to_owned(),
                 ..VectorIndex::default()

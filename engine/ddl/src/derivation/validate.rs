@@ -4,7 +4,6 @@
 //! Expressions are checked by *probes*: queries that run against a database without rows, so that
 //! they report unknown names and type errors but read nothing.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aerodb_engine::sql::SqlSchema;
@@ -20,7 +19,7 @@ use aerodb_sql::{
 };
 
 use super::foreign_keys::is_service_key;
-use crate::model::names::{EXTENSIONS_SCHEMA, is_id_name, name_field};
+use crate::model::names::{EXTENSIONS_SCHEMA, is_id_name};
 use crate::model::{
     DefinitionModel, ElementType, ModelTable, ValueSource, describe_key, is_key,
     report_missing_relation,
@@ -36,15 +35,9 @@ const NAME_RULE: &str = "Use ASCII letters, digits and _, starting with a letter
 
 /// Refuses what a collection cannot store as PostgreSQL does.
 pub(crate) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {
-    let mut fields = BTreeMap::new();
     for column in &table.columns {
         let name = column.name.as_str();
         let is_id = table.primary_key == [column.name.as_str()];
-        let field = if is_id { name.to_owned() } else { name_field(name) };
-        if let Some(other) = fields.insert(field.clone(), name) {
-            let what = format!("storing both \"{other}\" and \"{name}\" as the field {field}");
-            return Err(refuse(&what, "Rename one of them."));
-        }
         if is_id && !is_id_name(name) {
             return Err(refuse(&format!("the column name \"{name}\""), NAME_RULE));
         }

@@ -40,6 +40,7 @@ mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_engine::column_fields::{choose_fields, name_preferred_field};
 use aerodb_engine::sql::StoredTrigger;
 use aerodb_proto::{SqlApiSettings, SqlCollation, SqlEventTrigger, SqlSequenceBounds};
 use aerodb_sql::base::{SharedMap, sqlstate};
@@ -415,6 +416,14 @@ impl ModelIndex {
     }
 }
 
+/// The column that is stored as the document ID in a table with this primary key.
+pub(crate) fn find_id_column(primary_key: &[String]) -> Option<&str> {
+    match primary_key {
+        [only] => Some(only.as_str()),
+        _ => None,
+    }
+}
+
 impl TableDeclaration {
     /// Its collection, given its own name.
     pub(crate) fn name_collection(&self, key: &FullName) -> String {
@@ -423,6 +432,27 @@ impl TableDeclaration {
 
     pub(crate) fn find_column(&self, name: &str) -> Option<&ModelColumn> {
         self.columns.iter().find(|column| column.name == name)
+    }
+
+    /// The document field of each column.
+    pub(crate) fn list_field_names(&self) -> Vec<String> {
+        let names: Vec<&str> = self.columns.iter().map(|column| column.name.as_str()).collect();
+        choose_fields(&names, find_id_column(&self.primary_key))
+    }
+
+    /// The document field of `column`.
+    pub(crate) fn name_field(&self, column: &str) -> String {
+        if find_id_column(&self.primary_key) == Some(column) {
+            return "id".to_owned();
+        }
+        let preferred = name_preferred_field(column);
+        if preferred == column {
+            return preferred;
+        }
+        match self.columns.iter().position(|it| it.name == column) {
+            Some(at) => self.list_field_names().swap_remove(at),
+            None => preferred,
+        }
     }
 
     pub(crate) fn require_column(&mut self, name: &str) -> SqlResult<&mut ModelColumn> {

@@ -1,4 +1,4 @@
-//! Maps SQL names to the names of collections, indexes and fields, which allow fewer characters.
+//! Maps SQL names to the names of collections and indexes, which allow fewer characters.
 
 /// The maximum length of the name of a collection or an index.
 const NAME_BYTES_MAX: usize = 64;
@@ -61,17 +61,6 @@ pub fn free_name(name: &str, is_taken: impl Fn(&str) -> bool) -> String {
         format!("{}{suffix}", &stem[..stem.len().min(NAME_BYTES_MAX - suffix.len())])
     });
     numbered.find(|name| !is_taken(name)).unwrap_or_default()
-}
-
-/// The field of a column that is not the document ID. Documents reserve `id`, dots and some first
-/// characters, so `id` becomes `id_`, `a.b` becomes `a_b`, and `_status` becomes `status`.
-pub(crate) fn name_field(column: &str) -> String {
-    let name = column.replace('.', "_");
-    match name.trim_start_matches(['_', '$', '(']) {
-        "" if !name.is_empty() => "field".to_owned(),
-        "id" => "id_".to_owned(),
-        stem => stem.to_owned(),
-    }
 }
 
 /// Whether rows can show the document ID under this name.

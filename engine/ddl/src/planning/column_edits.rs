@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use aerodb_engine::column_fields::choose_fields;
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{ChangeColumns, ColumnChange, SqlColumn, SqlColumnSource, SqlTableSchema};
 use aerodb_sql::catalog::names::{apply_edits, list_row_references};
@@ -15,8 +16,7 @@ use super::{CollectionChange, DefinitionPlan};
 use crate::derivation::validate::DefiningSession;
 use crate::model::api_bodies::read_json;
 use crate::model::column_edits::ColumnEdit;
-use crate::model::names::name_field;
-use crate::model::{DefinitionModel, ModelTable};
+use crate::model::{DefinitionModel, ModelTable, find_id_column};
 use crate::rendering::quote_name;
 
 /// The maximum size of a default in the catalog. A larger one is written to each row.
@@ -106,6 +106,82 @@ fn replace_column(expression: &str, from: &str, to: &str) -> String {
     apply_edits(expression, edits.collect())
 }
 
+/// Applies edits to a table's columns, and records how their fields change. An edit can also move
+/// other columns: adding `name` takes that field from `_name`.
+struct FieldTracker<'e> {
+    columns: Vec<&'e str>,
+    /// The current field of each column. It is empty for one that is being added.
+    fields: Vec<String>,
+    /// The column that is stored as the document ID, whatever its name is.
+    id_column: Option<&'e str>,
+    /// An empty `from` means an added column, and an empty `to` a dropped one.
+    changes: Vec<ColumnChange>,
+}
+
+impl<'e> FieldTracker<'e> {
+    fn new(stored: &'e SqlTableSchema) -> Self {
+        let columns: Vec<&str> = stored.columns.iter().map(|it| it.name.as_str()).collect();
+        let id_column = find_id_column(&stored.primary_key);
+        let fields = choose_fields(&columns, id_column);
+        Self { columns, fields, id_column, changes: Vec::new() }
+    }
+
+    /// Adds a column, in which existing rows have the JSON `value`, or null if that is empty.
+    fn add_column(&mut self, name: &'e str, value: Vec<u8>) {
+        self.columns.push(name);
+        self.fields.push(String::new());
+        self.assign_fields();
+        // The new column is the last to get its field.
+        if let Some(change) = self.changes.last_mut() {
+            change.value = value.into();
+        }
+    }
+
+    fn rename_column(&mut self, from: &str, to: &'e str) {
+        let Some(at) = self.columns.iter().position(|name| *name == from) else { return };
+        self.columns[at] = to;
+        if self.id_column == Some(from) {
+            self.id_column = Some(to);
+        }
+        self.assign_fields();
+    }
+
+    fn drop_column(&mut self, dropped: &str) {
+        let Some(at) = self.columns.iter().position(|name| *name == dropped) else { return };
+        if self.id_column == Some(dropped) {
+            self.id_column = None;
+        } else {
+            self.move_column(at, String::new());
+        }
+        self.columns.remove(at);
+        self.fields.remove(at);
+        self.assign_fields();
+    }
+
+    /// Moves each column to its field, after moving away any column that still occupies it.
+    fn assign_fields(&mut self) {
+        let wanted = choose_fields(&self.columns, self.id_column);
+        for (at, field) in wanted.iter().enumerate() {
+            if self.fields[at] == *field {
+                continue;
+            }
+            if let Some(occupant) = self.fields.iter().position(|it| it == field) {
+                let mut spare = wanted[occupant].clone();
+                while self.fields.contains(&spare) {
+                    spare.push('_');
+                }
+                self.move_column(occupant, spare);
+            }
+            self.move_column(at, field.clone());
+        }
+    }
+
+    fn move_column(&mut self, at: usize, to: String) {
+        let from = std::mem::replace(&mut self.fields[at], to.clone());
+        self.changes.push(ColumnChange { from, to, ..Default::default() });
+    }
+}
+
 /// A table whose columns the statements change.
 pub(crate) struct EditedTable<'t> {
     pub(crate) key: &'t FullName,
@@ -119,21 +195,14 @@ pub(crate) struct EditedTable<'t> {
 impl EditedTable<'_> {
     /// The changes for the catalog, and what they leave in the added columns.
     pub(super) fn plan_columns(&self) -> (Option<ChangeColumns>, InitialValues) {
-        let mut changes = Vec::new();
+        let mut tracker = FieldTracker::new(self.stored);
         let mut initial = InitialValues::new();
         let edits = &self.table.column_edits;
         for (at, edit) in edits.iter().enumerate() {
-            // A single-column primary key is stored as the document ID, whatever its name is.
-            let is_id = |name: &str| {
-                matches!(&self.stored.primary_key[..],
-                    [id] if follow_column(&edits[..at], id) == Some(name))
-            };
-            // An empty `from` means an added column, and an empty `to` a dropped one.
-            let (from, to, value) = match edit {
-                ColumnEdit::Rename { from, .. } | ColumnEdit::Drop(from) if is_id(from) => continue,
-                ColumnEdit::Reword { .. } => continue,
-                ColumnEdit::Rename { from, to } => (from.as_str(), to.as_str(), Vec::new()),
-                ColumnEdit::Drop(from) => (from.as_str(), "", Vec::new()),
+            match edit {
+                ColumnEdit::Reword { .. } => {}
+                ColumnEdit::Rename { from, to } => tracker.rename_column(from, to),
+                ColumnEdit::Drop(name) => tracker.drop_column(name),
                 ColumnEdit::Add(added) => {
                     let mut value = Vec::new();
                     if let Some(name) = follow_column(&edits[at + 1..], &added.name) {
@@ -142,15 +211,11 @@ impl EditedTable<'_> {
                         initial.insert(name.to_owned(), kind);
                         value = json;
                     }
-                    ("", added.name.as_str(), value)
+                    tracker.add_column(&added.name, value);
                 }
-            };
-            let [from, to] = [from, to].map(name_field);
-            if from != to {
-                changes.push(ColumnChange { from, to, value: value.into(), ..Default::default() });
             }
         }
-        let columns = ChangeColumns { changes, ..Default::default() };
+        let columns = ChangeColumns { changes: tracker.changes, ..Default::default() };
         (Some(columns).filter(|it| !it.changes.is_empty()), initial)
     }
 

@@ -206,6 +206,9 @@ fn find_changed_column(
                 .any(|label| !labels.contains(label))
         {
             Some((format!("replacing column {name} or changing its type"), REPLACE))
+        } else if !maps_columns && old.table.name_field(name) != new.table.name_field(name) {
+            let alternative = "give the new column a different name";
+            Some((format!("moving column {name} to another field"), alternative))
         } else if recollates_constraint(new.table, before, after) {
             let alternative = "drop its checks and its partial and expression indexes first";
             Some((format!("changing the collation of column {name}"), alternative))

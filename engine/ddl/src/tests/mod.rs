@@ -388,7 +388,6 @@ fn what_cannot_be_exact_is_refused() {
         ("create table t (a text references notes (body))", "42830"),
         ("create table t (a int references boards (name))", "42804"),
         ("create table t (a text references events (kind))", "0A000"),
-        ("create table t (id int, id_ int)", "0A000"),
         ("create table t (a int) inherits (notes)", "0A000"),
         ("create rule r as on insert to notes do instead (select 1; select 2)", "0A000"),
         ("create table nowhere.t (a int)", "3F000"),

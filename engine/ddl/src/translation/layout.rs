@@ -9,7 +9,7 @@ use aerodb_sql::FullName;
 use super::columns::ColumnField;
 use super::policies::TableAccess;
 use crate::model::columns::ColumnKind;
-use crate::model::names::{is_id_name, name_field};
+use crate::model::names::is_id_name;
 use crate::model::plan::PlanNote;
 use crate::model::table_parts::IntegerForm;
 use crate::model::{DefinitionModel, ModelTable, TableDeclaration, format_origin};
@@ -115,19 +115,12 @@ fn find_id_name(table: &ModelTable) -> Option<&str> {
 
 /// Chooses the name and JSON kind of the field that stores each column.
 fn list_fields(model: &DefinitionModel, table: &ModelTable) -> Vec<ColumnField> {
-    let id_name = find_id_name(table);
     let mut fields: Vec<ColumnField> = Vec::with_capacity(table.columns.len());
-    for column in &table.columns {
-        let mut field = ColumnField::new(model, name_field(&column.name), column);
-        // Different column names can map to the same field name, which must be unique.
-        while id_name == Some(field.name.as_str()) || fields.iter().any(|it| it.name == field.name)
-        {
-            field.name.push('_');
-        }
+    for (column, name) in table.columns.iter().zip(table.list_field_names()) {
+        let mut field = ColumnField::new(model, name, column);
         // A single-column primary key is stored as the document ID. The option `aerodb.stored_as`
         // gives another integer column the same form, which a reference requires.
         if table.primary_key == [column.name.as_str()] {
-            "id".clone_into(&mut field.name);
             field.kind = if field.kind == ColumnKind::Integer {
                 ColumnKind::IntegerId
             } else {

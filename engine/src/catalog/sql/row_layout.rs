@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::tables::ID_FIELD;
 use crate::catalog::column_changes::follow_field;
 use crate::catalog::field_access::name_field;
+use crate::document::order::list_sql_columns;
 
 /// The code of the refusal of a restore whose rows do not fit the current definitions.
 pub const DEFINITIONS_DIFFER: &str = "definitions_differ";
@@ -104,15 +105,25 @@ impl RowLayout {
         Some(Self { origin, ..Self::of(collection.sql_table.as_deref())? })
     }
 
-    /// If `collection` is the one that was backed up, records the columns that were dropped or
-    /// renamed since, because other columns may have reused their names.
+    /// Records the saved columns whose fields can belong to other columns of `collection`. If it is
+    /// the one that was backed up, these were dropped or renamed since. In another collection, they
+    /// have a different field, as `_name` does next to `name`.
     pub fn note_replaced_columns(&mut self, collection: &Collection) {
         let Some((id, created_ms, revision)) = self.origin else { return };
-        if (id, created_ms) == (collection.id, collection.created_ms) {
-            let is_kept = |field: &str| follow_field(collection, field, revision) == Some(field);
-            let replaced = self.columns.iter().filter(|column| !is_kept(&column.field));
-            self.dropped = replaced.map(|column| column.name.clone()).collect();
-        }
+        let is_same_collection = (id, created_ms) == (collection.id, collection.created_ms);
+        let is_replaced = |saved: &&LayoutColumn| {
+            let field = saved.field.as_str();
+            if is_same_collection {
+                return follow_field(collection, field, revision) != Some(field);
+            }
+            // A primary key that becomes deferrable leaves the ID, and is converted.
+            field != ID_FIELD
+                && list_sql_columns(collection)
+                    .iter()
+                    .any(|it| it.name == saved.name && name_field(it).as_str() != field)
+        };
+        let replaced = self.columns.iter().filter(is_replaced);
+        self.dropped = replaced.map(|column| column.name.clone()).collect();
     }
 
     /// Updates this saved layout with the columns that were added, renamed or dropped since

@@ -10,6 +10,7 @@ use aerodb_sql::base::sqlstate;
 use prost::Message;
 
 use crate::catalog::column_changes::{self, ColumnChangeError};
+use crate::catalog::column_fields::has_displaced_column;
 use crate::catalog::field_access::name_field;
 use crate::catalog::is_system;
 use crate::catalog::sql::{
@@ -201,6 +202,10 @@ fn change_table(
         return Err(crate::decide::base::error::refuse_during_restore(name).into());
     }
     let mut untyped = change.table.clone().unwrap_or_default();
+    if has_displaced_column(&untyped) {
+        let what = "A table with similar column names, such as `name` and `_name`,";
+        overlay.require_level(proto::FEATURE_LEVEL_12, what)?;
+    }
     let total_bytes = untyped.encoded_len();
     remove_typed_records(&mut untyped);
     let bytes = untyped.encoded_len();

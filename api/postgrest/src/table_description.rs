@@ -2,6 +2,7 @@
 //! there which tables and columns an app has.
 
 use aerodb_engine::Catalog;
+use aerodb_engine::sql::list_key_columns;
 use aerodb_proto as proto;
 use axum::extract::State;
 use axum::response::Response;
@@ -74,7 +75,7 @@ fn definition(table: &proto::Collection, catalog: &Catalog) -> Value {
     if let Some(sql) = table.sql_table.as_ref().filter(|sql| sql.defines_table()) {
         let describe = |it: &proto::SqlColumn| (it.name.clone(), describe_sql_type(&it.sql_type));
         columns = sql.columns.iter().map(describe).collect();
-        primary_key.clone_from(&sql.primary_key);
+        primary_key = list_key_columns(sql);
         let is_required = |it: &&proto::SqlColumn| it.not_null || primary_key.contains(&it.name);
         required =
             sql.columns.iter().filter(is_required).map(|it| it.name.as_str().into()).collect();

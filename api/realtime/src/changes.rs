@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aerodb_engine::json::{self, Value};
+use aerodb_engine::sql::list_key_columns;
 use aerodb_engine::view::ChangeKind;
 use bytes::Bytes;
 use tokio::sync::Notify;
@@ -345,8 +346,8 @@ fn render(event: &GroupEvent, binding: &ChangeBinding, now_ms: u64) -> Bytes {
         ChangeKind::Update => (Some(after), Some(before)),
         ChangeKind::Delete => (None, Some(before)),
     };
-    let key = event.collection.sql_table.as_deref().map_or(&[][..], |it| &it.primary_key[..]);
-    let identity = (event.change.id.as_str(), key);
+    let key = event.collection.sql_table.as_deref().map(list_key_columns).unwrap_or_default();
+    let identity = (event.change.id.as_str(), key.as_slice());
     if let Some(document) = record {
         out.extend_from_slice(br#","record":"#);
         project_row(document, identity, &event.types, columns).write(&mut out);

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use aerodb_engine::Catalog;
 use aerodb_engine::field_access::has_field_policies;
-use aerodb_engine::sql::TableKind;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType, UNDECLARED_FIELDS};
+use aerodb_engine::sql::{TableKind, list_key_columns};
 
 use crate::error::RestError;
 use crate::profiles::{is_exposed, split_name};
@@ -109,11 +109,11 @@ impl RowSource {
             [only] => self.row_type.find(only).is_some_and(|at| {
                 is_sorted || matches!(self.row_type.fields()[at].1, Int2 | Int4 | Int8 | Uuid)
             }),
-            // Only a key of one column is readable without a privilege.
+            // Only a key of one column that is the document ID is readable without a privilege.
             _ => is_sorted && !has_field_policies(collection),
         };
-        let key = table.primary_key.iter().filter(|_| is_usable);
-        key.map(|name| format!("{}.{}", quote_name(alias), quote_name(name))).collect()
+        let key = if is_usable { list_key_columns(table) } else { Vec::new() };
+        key.iter().map(|name| format!("{}.{}", quote_name(alias), quote_name(name))).collect()
     }
 
     pub(super) fn to_relation<'r>(

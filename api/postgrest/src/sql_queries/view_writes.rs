@@ -4,6 +4,7 @@
 use aerodb_engine::Catalog;
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::sql::interpreter::base::sqlstate;
+use aerodb_engine::sql::list_key_columns;
 use aerodb_engine::view::CountMode;
 use aerodb_proto as proto;
 use axum::body::Body;
@@ -114,7 +115,7 @@ impl ViewWrite {
         let Some(resolution) = self.preferences.resolution else { return String::new() };
         let find_key = || -> Option<Vec<String>> {
             let table = catalog.sql().table(source.origins.iter().flatten().next()?.0)?;
-            Some(catalog.get(&table.collection)?.sql_table.as_ref()?.primary_key.clone())
+            catalog.get(&table.collection)?.sql_table.as_deref().map(list_key_columns)
         };
         let key = self.asked.on_conflict.clone().or_else(find_key).unwrap_or_default();
         if key.is_empty() {

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use aerodb_engine::InCollection;
 use aerodb_engine::json::Value;
 use aerodb_engine::prepare;
-use aerodb_engine::sql::interpreter::TableField;
 use aerodb_engine::sql::interpreter::base::sqlstate;
+use aerodb_engine::sql::list_key_columns;
 use aerodb_proto::OnConflict;
 use axum::response::Response;
 use http::StatusCode;
@@ -113,14 +113,7 @@ impl RowWrite<'_> {
     /// The columns of the primary key, also if a unique index stands for it.
     fn find_key_columns(&self) -> Option<Vec<String>> {
         let catalog = self.state.catalog();
-        let stored = catalog.get(self.collection)?;
-        let key_name = &stored.sql_table.as_ref()?.primary_key_name;
-        let table = &catalog.sql().table(stored.id)?.table.definition;
-        let name = |field: &TableField| match field {
-            TableField::Column(at) => Some(table.columns[*at].name.clone()),
-            TableField::Undeclared(_) => None,
-        };
-        table.indexes.iter().find(|it| it.name == *key_name)?.fields.iter().map(name).collect()
+        catalog.get(self.collection)?.sql_table.as_deref().map(list_key_columns)
     }
 
     /// Upserts into a SQL table. The leader finds the existing rows, because a default or a trigger

@@ -15,7 +15,7 @@ use aerodb_api_http::response::{ReadRevision, serialized};
 use aerodb_ddl::{DeclaredTable, TableRelationship, list_relationships, list_storage_policies};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::{RowType, SUPABASE_DEFAULT_GRANTS, SqlFunction, SqlType};
-use aerodb_engine::sql::{SqlSchema, quote_always};
+use aerodb_engine::sql::{SqlSchema, list_key_columns, quote_always};
 use aerodb_proto as proto;
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -455,7 +455,7 @@ fn describe_table(
         schema: or_default(&table.schema, "public"),
         name: or_default(&table.name, &collection.name),
         collection: collection.name.clone(),
-        primary_key: table.primary_key.clone(),
+        primary_key: list_key_columns(table),
         columns: columns.collect(),
         checks: checks.collect(),
         foreign_keys: foreign_keys.collect(),

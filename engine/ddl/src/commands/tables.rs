@@ -570,7 +570,7 @@ impl DefinitionReader {
         if self.apply_stored_form(cursor, key, &name)? || self.alter_identity(cursor, key, &name)? {
             return Ok(());
         }
-        let is_in_key = self.edit_table(key, USE_COLLECTION_API)?.primary_key.contains(&name);
+        let is_in_key = self.edit_table(key, USE_COLLECTION_API)?.is_key_column(&name);
         let column = self.edit_column(key, &name)?;
         let is_identity = matches!(column.source, ValueSource::Identity { .. });
         let is_computed = is_identity || matches!(column.source, ValueSource::Generated(_));

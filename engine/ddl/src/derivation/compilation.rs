@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aerodb_engine::sql::SqlSchema;
-use aerodb_proto::{Collection, SqlTableDeclaration, SqlTableSchema};
+use aerodb_proto::{
+    Collection, SqlIndexDeclaration, SqlIndexKey, SqlTableDeclaration, SqlTableSchema,
+};
 use aerodb_sql::FullName;
 use aerodb_sql::base::SharedMap;
 
@@ -141,12 +143,7 @@ fn describe_collection(
 ) -> Arc<Collection> {
     let name = table.name_collection(key);
     let mut record = extend_table(model, key, table, known);
-    // Include the partitioning, because statements can name partitions, and only the declaration
-    // lists them.
-    record.declaration = table.partitioning.as_ref().map(|partitioning| {
-        let partitioning = Some(encode_partitioning(partitioning));
-        Box::new(SqlTableDeclaration { partitioning, ..SqlTableDeclaration::default() })
-    });
+    record.declaration = describe_declared_parts(table).map(Box::new);
     Arc::new(Collection {
         id: choose_id(&name),
         name,
@@ -159,6 +156,28 @@ fn describe_collection(
         sql_table: Some(Box::new(record)),
         ..Collection::default()
     })
+}
+
+/// What binding needs, and only a declaration records: the partitions, which statements can name,
+/// and the columns of a primary key that is stored as an index, which `GROUP BY` relies on.
+fn describe_declared_parts(table: &ModelTable) -> Option<SqlTableDeclaration> {
+    let partitioning = table.partitioning.as_ref().map(encode_partitioning);
+    let mut indexes = Vec::new();
+    if let Some(index) = table.indexes.iter().find(|index| index.is_primary) {
+        let keys = index
+            .list_columns()
+            .map(|column| SqlIndexKey { source: column.to_owned(), ..SqlIndexKey::default() });
+        indexes.push(SqlIndexDeclaration {
+            name: index.name.clone(),
+            keys: keys.collect(),
+            is_primary: true,
+            ..SqlIndexDeclaration::default()
+        });
+    }
+    if partitioning.is_none() && indexes.is_empty() {
+        return None;
+    }
+    Some(SqlTableDeclaration { partitioning, indexes, ..SqlTableDeclaration::default() })
 }
 
 /// Derives a collection's ID from a hash of its name. Numbering by position would shift IDs

@@ -434,6 +434,13 @@ impl TableDeclaration {
         self.columns.iter().find(|column| column.name == name)
     }
 
+    /// Whether `column` is in the primary key, also if that is stored as a unique index.
+    pub(crate) fn is_key_column(&self, column: &str) -> bool {
+        let mut indexes = self.indexes.iter().filter(|index| index.is_primary);
+        self.primary_key.iter().any(|name| name == column)
+            || indexes.any(|index| index.list_columns().any(|name| name == column))
+    }
+
     /// The document field of each column.
     pub(crate) fn list_field_names(&self) -> Vec<String> {
         let names: Vec<&str> = self.columns.iter().map(|column| column.name.as_str()).collect();

@@ -47,7 +47,7 @@ impl DefinitionModel {
             let list_columns = |includes_all_columns: bool| {
                 let names = table.columns.iter().map(|column| &column.name);
                 names
-                    .filter(|it| includes_all_columns || table.primary_key.contains(it))
+                    .filter(|it| includes_all_columns || table.is_key_column(it))
                     .cloned()
                     .collect()
             };

@@ -32,6 +32,9 @@ pub struct TableDefinition {
     pub checks: Vec<(String, String)>,
     /// The primary key, unique constraints and other indexes.
     pub indexes: Vec<IndexDefinition>,
+    /// The columns of a primary key that `indexes` lists as a unique index, because the host does
+    /// not store rows under it. Empty if that key is deferrable, and so can hold duplicates.
+    pub indexed_key: Vec<TableField>,
     /// The columns whose domain is checked before triggers run. `checks` applies it again later.
     pub domain_columns: Vec<DomainColumn>,
     /// The unique and exclusion constraints that `indexes` lacks, or does not describe fully.
@@ -67,6 +70,14 @@ impl TablePartition {
 }
 
 impl TableDefinition {
+    /// The columns of the primary key, however it is stored. Empty if no such key identifies rows.
+    pub(crate) fn list_key_fields(&self) -> &[TableField] {
+        match self.indexes.iter().find(|index| index.kind == IndexKind::Primary) {
+            Some(index) => &index.fields,
+            None => &self.indexed_key,
+        }
+    }
+
     /// The position of the key column whose default is the host's counter. That column is declared
     /// nullable, because it has no default expression.
     pub(crate) fn find_serial_key(&self) -> Option<usize> {

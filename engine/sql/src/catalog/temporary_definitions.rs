@@ -175,7 +175,9 @@ impl SqlCatalog {
         for index in model.definition.indexes.iter().filter(|it| it.kind != IndexKind::Plain) {
             match index.fields.iter().map(name_field).collect::<Option<Vec<_>>>() {
                 Some(columns) if !index.is_partial && !columns.is_empty() => {
-                    add_key(table, &KeySyntax { name: None, columns, kind: index.kind })?;
+                    let is_primary = index.fields == model.definition.indexed_key;
+                    let kind = if is_primary { IndexKind::Primary } else { index.kind };
+                    add_key(table, &KeySyntax { name: None, columns, kind })?;
                 }
                 _ => is_complete = false,
             }

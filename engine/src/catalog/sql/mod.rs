@@ -35,7 +35,7 @@ pub use row_layout::{DEFINITIONS_DIFFER, RowLayout};
 pub use schema::{DefinitionProblem, SqlSchema};
 pub use stored_trigger::StoredTrigger;
 pub use system::{CatalogProvider, CatalogSources, install_catalog_provider};
-pub use tables::{MappedTable, TableKind};
+pub use tables::{MappedTable, TableKind, list_key_columns};
 pub use typed_column::{TypedColumn, translate_like};
 pub(crate) use user_rows::{
     increment_session_epoch, read_identities, refuse_operator, write_identities,

@@ -352,6 +352,16 @@ impl TableDraft {
                 });
             }
         }
+        if let Some(index) = declaration.indexes.iter().find(|it| it.is_primary)
+            && !self.deferrable.contains_key(&index.name)
+        {
+            let fields = index.keys.iter().map(|key| {
+                let at = definition.columns.iter().position(|it| it.name == key.source);
+                at.map(TableField::Column)
+            });
+            let fields: Option<Vec<_>> = fields.collect();
+            definition.indexed_key = fields.unwrap_or_default();
+        }
         let render = |key: &SqlIndexKey| {
             if key.is_expression { key.source.clone() } else { quote_always(&key.source) }
         };
@@ -557,6 +567,16 @@ impl TableDraft {
         }
         self.native_indexes.extend(self.implied_keys.iter().map(|_| None));
         self.table.indexes.append(&mut self.implied_keys);
+    }
+}
+
+/// The columns of the primary key that `table` declares. Unlike its `primary_key`, which determines
+/// the document ID, this includes a key that is stored as a unique index.
+pub fn list_key_columns(table: &SqlTableSchema) -> Vec<String> {
+    let mut indexes = table.declaration.iter().flat_map(|declaration| &declaration.indexes);
+    match indexes.find(|index| index.is_primary) {
+        Some(index) => index.keys.iter().map(|key| key.source.clone()).collect(),
+        None => table.primary_key.clone(),
     }
 }
 

@@ -15,7 +15,6 @@ use crate::bind::{NameScope, QueryBinder};
 use crate::catalog::TableField;
 use crate::catalog::names::{NamePin, NameTarget};
 use crate::plan::*;
-use crate::syntax::keywords::IndexKind;
 use crate::syntax::tree::{GroupingSyntax, SyntaxExpr};
 use crate::value::SqlType;
 
@@ -76,15 +75,14 @@ impl BoundGrouping {
         let find_key = |slot: usize| self.keys.iter().position(|key| key.as_slot() == Some(slot));
         let mut varying = scope.clone();
         varying.relations.retain(|relation| {
-            let indexes = relation.table.iter().flat_map(|table| &table.definition.indexes);
+            let Some(table) = &relation.table else { return true };
             let is_grouped = |field: &TableField| match field {
                 TableField::Column(at) => find_key(relation.base + at)
                     .is_some_and(|key| self.sets.iter().all(|set| set[key])),
                 TableField::Undeclared(_) => false,
             };
-            !indexes
-                .filter(|index| index.kind == IndexKind::Primary)
-                .any(|index| index.fields.iter().all(is_grouped))
+            let primary_key = table.definition.list_key_fields();
+            primary_key.is_empty() || !primary_key.iter().all(is_grouped)
         });
         varying.list_slots().into_iter().filter(|slot| find_key(*slot).is_none()).collect()
     }

@@ -95,6 +95,8 @@ async fn convert_to_json(
     if text.is_none() || type_name == "void" {
         return Ok(RawValue::from_string("null".to_owned())?);
     }
+    // A cast to `bit` would keep only the first bit.
+    let type_name = if type_name.trim_matches('"') == "bit" { "varbit" } else { type_name };
     let query = format!("select to_json($1::text::{type_name})::text");
     let row = client.query_one(query.as_str(), &[&text]).await;
     let row = row.with_context(|| format!("cannot convert a {type_name}; select its to_json()"))?;

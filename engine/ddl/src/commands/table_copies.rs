@@ -233,6 +233,7 @@ fn spell_type(column_type: &SqlType) -> String {
         SqlType::Structured(aerodb_sql::StructuredType::Char(length)) => {
             length.map_or("text".to_owned(), |length| format!("char({length})"))
         }
+        SqlType::Structured(aerodb_sql::StructuredType::Bits(length)) => format!("bit({length})"),
         SqlType::Vector(Some(dimensions)) => format!("vector({dimensions})"),
         SqlType::Enum(labels) => quote_name(&labels.name),
         SqlType::Array(element) => spell_type(element) + "[]",

@@ -146,6 +146,7 @@ fn normal_type(text: &str) -> String {
         "float4" => "real",
         "decimal" | "dec" => "numeric",
         "bool" => "boolean",
+        "varbit" => "bit varying",
         "varchar" | "char varying" | "nvarchar" => "character varying",
         "char" | "bpchar" => "character",
         "timestamptz" => "timestamp with time zone",

@@ -1,11 +1,11 @@
-//! Functions and operators on ranges and points.
+//! Functions and operators on ranges, points and bit strings.
 
 use super::{AggregateKind, CallContext, FunctionRegistry};
 use crate::base::{SqlResult, sqlstate};
 use crate::value::SqlValue::*;
 use crate::value::range::{RangeBound, ValueRange};
-use crate::value::structured::build_point;
-use crate::value::{SqlType, SqlValue};
+use crate::value::structured::{build_bits, build_point};
+use crate::value::{SqlType, SqlValue, StructuredType};
 
 /// One signature for each range type, in which `R` is the range and `E` its element.
 macro_rules! for_each_range {
@@ -134,6 +134,9 @@ fn list_parts(value: &SqlValue) -> &[SqlValue] {
 pub(super) fn register(r: &mut FunctionRegistry) {
     register_ranges(r);
     r.add("bpcharout", "bpchar -> text", |_, a| Ok(SqlValue::text(a[0].to_string())));
+    r.add_typed("||", "varbit, varbit -> varbit", |_, a| {
+        Ok(build_bits(format!("{}{}", a[0], a[1]), StructuredType::VaryingBits))
+    });
     r.add("point", "float8, float8 -> point", |c, a| {
         c.meter().spend(16).map(|()| build_point(a[0].float(), a[1].float()))
     });

@@ -6,11 +6,10 @@
 
 use crate::base::{SqlError, sqlstate};
 use crate::syntax::tree::QualifiedName;
-use crate::value::{SqlType, StructuredType};
+use crate::value::SqlType;
 
 const TYPES: &str = "box cid circle datemultirange int4multirange int8multirange line lseg \
-    macaddr8 nummultirange path pg_lsn pg_snapshot polygon tid tsmultirange tstzmultirange varbit \
-    xid";
+    macaddr8 nummultirange path pg_lsn pg_snapshot polygon tid tsmultirange tstzmultirange xid";
 
 /// The absent functions, separated by spaces. The name of each type in `TYPES` counts as one too.
 const FUNCTIONS: &str = "bound_box cash_words cursor_to_xml database_to_xml multirange \
@@ -96,8 +95,7 @@ pub(crate) fn explain_failed_operation(
     types: &[&SqlType],
     error: SqlError,
 ) -> SqlError {
-    let has_bits =
-        types.iter().any(|it| matches!(it, SqlType::Structured(StructuredType::Bits(_))));
+    let has_bits = types.iter().any(|it| it.is_bit_string());
     if has_bits && error.code == sqlstate::UNDEFINED_FUNCTION {
         return report_absent(&format!("{name} on a bit string"), "Cast it to bigint.");
     }

@@ -21,7 +21,7 @@ use crate::base::limits::{
     SYNTAX_DEPTH_MAX, too_complex,
 };
 use crate::base::{SourcePosition, SqlError, SqlResult, sqlstate};
-use crate::value::structured::{PADDED_CHARS_MAX, StructuredType};
+use crate::value::structured::{FIXED_BITS_MAX, PADDED_CHARS_MAX, StructuredType};
 use crate::value::{SqlType, StringType};
 
 /// Ordinary names in PostgreSQL, which `sqlparser` would read as the syntax of other dialects.
@@ -554,6 +554,7 @@ impl<'a> TokenCursor<'a> {
         let mut parts = match self.eat_any(&["double precision", "character varying"]) {
             Some(name) => vec![name.to_owned()],
             None if self.eat("char varying") => vec!["varchar".to_owned()],
+            None if self.eat("bit varying") => vec!["varbit".to_owned()],
             None => self.read_list(".", Self::read_name)?,
         };
         if self.eat("% type") {
@@ -569,7 +570,7 @@ impl<'a> TokenCursor<'a> {
         }
         let continuations: &[_] = match parts.last().map(String::as_str) {
             Some("interval") => &["year", "month", "day", "hour", "minute", "second"],
-            Some("bit" | "char" | "nchar") => &["varying"],
+            Some("char" | "nchar") => &["varying"],
             Some("national") => &["character", "char"],
             _ => &[],
         };
@@ -617,6 +618,8 @@ impl<'a> TokenCursor<'a> {
         }
         let built_in = match name.name.as_str() {
             "regconfig" | "regdictionary" => Some(SqlType::Text),
+            // Unlike the keyword, this name implies no length. Dumps have `'101'::"bit"`.
+            "bit" if is_quoted && modifiers.is_empty() => Some(SqlType::VARYING_BITS),
             other => SqlType::from_name(other),
         };
         let built_in = built_in.filter(|_| is_system);
@@ -632,9 +635,10 @@ impl<'a> TokenCursor<'a> {
                 Some(SqlType::Structured(StructuredType::Char(_))),
                 &[length @ 1..=PADDED_CHARS_MAX],
             ) => SqlType::Structured(StructuredType::Char(Some(length))),
-            (Some(SqlType::Structured(StructuredType::Bits(_))), &[length @ 1..=64]) => {
-                SqlType::Structured(StructuredType::Bits(length))
-            }
+            (
+                Some(SqlType::Structured(StructuredType::Bits(_))),
+                &[length @ 1..=FIXED_BITS_MAX],
+            ) => SqlType::Structured(StructuredType::Bits(length)),
             (Some(SqlType::Float8), [1..=24]) => SqlType::Float4,
             (Some(SqlType::Float8), [25..=53]) => SqlType::Float8,
             (Some(SqlType::Vector(_)), &[dimensions]) => SqlType::Vector(Some(dimensions)),

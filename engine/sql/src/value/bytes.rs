@@ -49,7 +49,7 @@ fn count_integer_bytes(integer: &SqlType) -> usize {
 }
 
 /// The two's complement of `number`, with the most significant byte first.
-pub(super) fn encode_integer(number: i64, source: &SqlType) -> SqlValue {
+pub(crate) fn encode_integer(number: i64, source: &SqlType) -> SqlValue {
     SqlValue::Bytes(number.to_be_bytes()[8 - count_integer_bytes(source)..].into())
 }
 

@@ -2,7 +2,7 @@
 //! this module performs them and charges the meter for their work and memory.
 
 use super::datetime::time::{DAY, join_timestamp, out_of_range, round_timestamp};
-use super::structured::{build_network, parse_network, read_bits};
+use super::structured::{build_network, convert_integer_to_bits, parse_network, read_bits};
 use super::text::build_vector;
 use crate::base::limits::BYTES_PER_UNIT;
 use crate::base::{SqlResult, sqlstate};
@@ -155,12 +155,13 @@ impl SqlValue {
             (Text(text), To::Structured(StructuredType::Bits(length))) => {
                 read_bits(text, *length, true)?
             }
-            (Structured(value), To::Int4 | To::Int8)
-                if matches!(value.kind, StructuredType::Bits(_)) =>
-            {
+            (Int(number), To::Structured(StructuredType::Bits(length))) => {
+                convert_integer_to_bits(*number, *length)
+            }
+            (Structured(value), To::Int4 | To::Int8) if self.natural_type().is_bit_string() => {
                 let digits = if *target == To::Int4 { 32 } else { 64 };
-                let number =
-                    u64::from_str_radix(&value.text, 2).ok().filter(|_| value.text.len() <= digits);
+                let text = if value.text.is_empty() { "0" } else { value.text.as_str() };
+                let number = u64::from_str_radix(text, 2).ok().filter(|_| text.len() <= digits);
                 let wrap = |it: u64| if digits == 32 { i64::from(it as i32) } else { it as i64 };
                 check_integer(number.map(wrap), target)?
             }

@@ -20,6 +20,12 @@ use crate::value::{ObjectClass, SqlType, SqlValue};
 /// is checked.
 pub(crate) const PADDED_CHARS_MAX: u32 = 1_024;
 
+/// The maximum `n` of `bit(n)`.
+pub(crate) const FIXED_BITS_MAX: u32 = 64;
+
+/// The bytes of memory that a bit string takes per byte of input, which can be hexadecimal.
+pub(crate) const BIT_EXPANSION: usize = 8;
+
 /// The estimated bytes of memory that parsed lexemes take per byte of input.
 pub(crate) const LEXEME_EXPANSION: usize = 24;
 
@@ -30,6 +36,8 @@ pub enum StructuredType {
     Char(Option<u32>),
     /// `bit(n)`, with at most 64 bits.
     Bits(u32),
+    /// `bit varying` without a limit, which is the result of `||` on bit strings.
+    VaryingBits,
     /// `inet`.
     Inet,
     /// `cidr`.
@@ -77,8 +85,10 @@ pub struct StructuredValue {
     pub(crate) text_query: Option<Box<TextQueryValue>>,
 }
 
-const TYPE_NAMES: [(&str, StructuredType); 27] = [
+const TYPE_NAMES: [(&str, StructuredType); 29] = [
     ("bit", StructuredType::Bits(1)),
+    ("bit varying", StructuredType::VaryingBits),
+    ("varbit", StructuredType::VaryingBits),
     ("character", StructuredType::Char(Some(1))),
     ("char", StructuredType::Char(Some(1))),
     ("bpchar", StructuredType::Char(None)),
@@ -131,6 +141,7 @@ impl StructuredType {
         let parsed = match self {
             Self::Char(length) => return pad_text(text, length),
             Self::Bits(length) => return read_bits(text, length, false),
+            Self::VaryingBits => return Ok(build_bits(read_binary_digits(text)?, self)),
             Self::TextQuery => return TextQueryValue::parse(text),
             Self::TextVector => {
                 let vector = TextVector::parse(text).map(|it| build_text_vector(&it));
@@ -224,12 +235,11 @@ fn pad_text(text: &str, length: Option<u32>) -> SqlResult<SqlValue> {
     Ok(StructuredType::Char(None).build(padded, vec![SqlValue::text(content)]))
 }
 
-/// Reads binary digits, or hexadecimal ones after an `x`. With `is_resized`, as in a cast, they are
-/// truncated or padded to `length`. Otherwise the length must match.
-pub(crate) fn read_bits(text: &str, length: u32, is_resized: bool) -> SqlResult<SqlValue> {
+/// Reads binary digits, or hexadecimal ones after an `x`, and returns them as binary digits.
+fn read_binary_digits(text: &str) -> SqlResult<String> {
     let (digits, width) = match text.strip_prefix(['x', 'X']) {
-        Some(hex) => (hex, 4),
-        None => (text.strip_prefix(['b', 'B']).unwrap_or(text), 1),
+        Some(hex) => (hex, 4_u32),
+        None => (text.strip_prefix(['b', 'B']).unwrap_or(text), 1_u32),
     };
     if !digits.chars().all(|digit| digit.is_digit(1 << width)) {
         bail!(
@@ -237,18 +247,47 @@ pub(crate) fn read_bits(text: &str, length: u32, is_resized: bool) -> SqlResult<
             "invalid input syntax for type bit: \"{text}\""
         );
     }
-    if !is_resized && digits.len() * width != length as usize {
+    let values = digits.chars().filter_map(|digit| digit.to_digit(16));
+    let bits = values.flat_map(|it| (0..width).rev().map(move |at| (it >> at) & 1 == 1));
+    Ok(bits.map(|is_set| if is_set { '1' } else { '0' }).collect())
+}
+
+/// The bit string of the type `kind` with these binary digits.
+pub(crate) fn build_bits(digits: String, kind: StructuredType) -> SqlValue {
+    let parts = vec![SqlValue::Bytes(digits.as_bytes().into())];
+    kind.build(digits, parts)
+}
+
+/// Reads a `bit(length)`. With `is_resized`, as in a cast, the digits are truncated or padded to
+/// `length`. Otherwise the length must match.
+pub(crate) fn read_bits(text: &str, length: u32, is_resized: bool) -> SqlResult<SqlValue> {
+    let digits = read_binary_digits(text)?;
+    if !is_resized && digits.len() != length as usize {
         bail!(
             sqlstate::STRING_DATA_LENGTH_MISMATCH,
             "the bit string's length does not match type bit({length})"
         );
     }
-    let values = digits.chars().filter_map(|digit| digit.to_digit(16));
-    let bits = values.flat_map(|it| (0..width).rev().map(move |at| (it >> at) & 1 == 1));
-    let bits = bits.chain(std::iter::repeat(false)).take(length as usize);
-    let bits: String = bits.map(|is_set| if is_set { '1' } else { '0' }).collect();
-    let parts = vec![SqlValue::Bytes(bits.as_bytes().into())];
-    Ok(StructuredType::Bits(length).build(bits, parts))
+    let resized = digits.chars().chain(std::iter::repeat('0')).take(length as usize);
+    Ok(build_bits(resized.collect(), StructuredType::Bits(length)))
+}
+
+/// Reads a literal such as `b'101'` or `x'1f'`, whose `prefix` is `b` or `x`. Its type is `bit(n)`
+/// if that can have its length.
+pub(crate) fn read_bit_literal(prefix: char, content: &str) -> SqlResult<SqlValue> {
+    let digits = read_binary_digits(&format!("{prefix}{content}"))?;
+    let kind = match u32::try_from(digits.len()) {
+        Ok(length @ 1..=FIXED_BITS_MAX) => StructuredType::Bits(length),
+        _ => StructuredType::VaryingBits,
+    };
+    Ok(build_bits(digits, kind))
+}
+
+/// The rightmost `length` bits of the two's complement of `number`.
+pub(crate) fn convert_integer_to_bits(number: i64, length: u32) -> SqlValue {
+    let bits = (0..length).rev().map(|at| (number >> at.min(63)) & 1 == 1);
+    let digits: String = bits.map(|is_set| if is_set { '1' } else { '0' }).collect();
+    build_bits(digits, StructuredType::Bits(length))
 }
 
 /// `offset` is in microseconds east of UTC.

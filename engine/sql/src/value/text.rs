@@ -395,6 +395,9 @@ impl SqlValue {
                 if *target == SqlType::TEXT_VECTOR || *target == SqlType::TEXT_QUERY {
                     charge(text.len() * super::structured::LEXEME_EXPANSION)?;
                 }
+                if *target == SqlType::VARYING_BITS {
+                    charge(text.len() * super::structured::BIT_EXPANSION)?;
+                }
                 if *target == SqlType::HSTORE {
                     charge(text.len() * super::hstore::PAIR_EXPANSION)?;
                 }

@@ -178,6 +178,7 @@ pub(crate) enum TypeCategory {
 impl SqlType {
     pub(crate) const NUMERIC: Self = Self::Numeric(None);
     pub(crate) const PADDED: Self = Self::Structured(StructuredType::Char(None));
+    pub(crate) const VARYING_BITS: Self = Self::Structured(StructuredType::VaryingBits);
     pub(crate) const RELATION: Self =
         Self::Structured(StructuredType::ObjectName(ObjectClass::Relation));
     /// `tsvector`.
@@ -247,6 +248,10 @@ impl SqlType {
 
     pub(crate) fn is_integer(&self) -> bool {
         matches!(self, Self::Int2 | Self::Int4 | Self::Int8)
+    }
+
+    pub(crate) fn is_bit_string(&self) -> bool {
+        matches!(self, Self::Structured(StructuredType::Bits(_) | StructuredType::VaryingBits))
     }
 
     pub(crate) fn is_row(&self) -> bool {
@@ -331,7 +336,9 @@ impl SqlType {
             (Array(element), Vector(_)) if element.category().0 == TypeCategory::Number => {
                 Assignment
             }
-            (Structured(StructuredType::Bits(_)), Int4 | Int8) => Explicit,
+            _ if self.is_bit_string() && target.is_bit_string() => Implicit,
+            (_, Int4 | Int8) if self.is_bit_string() => Explicit,
+            (Int4 | Int8, Structured(StructuredType::Bits(_))) => Explicit,
             (Int2 | Int4 | Int8, Bytea) | (Bytea, Int2 | Int4 | Int8) => Explicit,
             (Structured(StructuredType::Hstore), Json | Jsonb) => Explicit,
             (Int4, Bool) | (Bool, Int4) | (Jsonb, Bool) => Explicit,
@@ -350,6 +357,10 @@ impl SqlType {
             has_dynamic |= *next == Self::Dynamic;
             if next.is_untyped() {
                 continue;
+            }
+            // Bit strings of different lengths keep their lengths.
+            if next.is_bit_string() && common.is_bit_string() && *next != common {
+                common = Self::VARYING_BITS;
             }
             if next.base().casts_to(&common, CastContext::Implicit) {
                 continue;

@@ -82,6 +82,7 @@ pub(crate) fn list_samples(sql_type: &SqlType) -> Vec<SqlValue> {
             let pairs: Vec<_> = (0..ITEMS).map(|n| format!("k{n}=>v")).collect();
             vec![String::new(), pairs.join(",")]
         }
+        SqlType::Structured(StructuredType::VaryingBits) => vec![String::new(), "10".repeat(ITEMS)],
         SqlType::Vector(_) => vec!["[0]".to_owned(), repeat_item("[", "1e38", "]")],
         _ => SCALARS.split('|').map(str::to_owned).collect(),
     };

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use aerodb_proto::effect::Kind;
 use aerodb_proto::{self as proto, ChangeSql, ChangeSqlTable, Collection, Effect, SqlDefinitions};
-use aerodb_sql::SqlError;
 use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SqlError, SqlType, StructuredType};
 use prost::Message;
 
 use crate::catalog::column_changes::{self, ColumnChangeError};
@@ -150,8 +150,68 @@ pub(in crate::decide) fn change_definitions(
     {
         writer.overlay.require_level(proto::FEATURE_LEVEL_12, "A procedure with outputs")?;
     }
+    if writer.overlay.feature_level() < proto::FEATURE_LEVEL_12
+        && let Some(feature) = find_new_type(after, before)
+    {
+        writer.overlay.require_level(proto::FEATURE_LEVEL_12, feature)?;
+    }
     check_rpc_names(writer.overlay, after, before)?;
     Ok(effects)
+}
+
+/// Names a type of feature level 12 that `after` uses where `before` does not. A definition of an
+/// earlier release can seem to use one, because it names an app's own `varbit` or a quoted `"bit"`.
+fn find_new_type(after: &SqlSchema, before: &SqlSchema) -> Option<&'static str> {
+    let uses = list_level_12_uses(after);
+    if uses.is_empty() {
+        return None;
+    }
+    let earlier = list_level_12_uses(before);
+    uses.difference(&earlier).next().map(|(_, feature)| *feature)
+}
+
+/// The columns, functions, domains and composite types that have a type of feature level 12. Each
+/// is a key for the object, and the name of the feature.
+fn list_level_12_uses(schema: &SqlSchema) -> BTreeSet<(String, &'static str)> {
+    let catalog = schema.catalog();
+    let mut uses = BTreeSet::new();
+    for mapped in schema.tables() {
+        let table = &mapped.table.definition;
+        for column in &table.columns {
+            if let Some(feature) = name_level_12_type(&column.column_type) {
+                uses.insert((format!("column {}.{}", table.id, column.name), feature));
+            }
+        }
+    }
+    for function in catalog.functions() {
+        let types = function.inputs().map(|(_, input, _)| input).chain([function.result_type()]);
+        for feature in types.filter_map(name_level_12_type) {
+            uses.insert((format!("function {:?}", function.name()), feature));
+        }
+    }
+    let definitions = schema.definitions();
+    let name_feature = |written: &str| name_level_12_type(&catalog.parse_type(written).ok()?);
+    for domain in &definitions.domains {
+        if let Some(feature) = name_feature(&domain.base_type) {
+            uses.insert((format!("type {}.{}", domain.schema, domain.name), feature));
+        }
+    }
+    for composite in &definitions.composite_types {
+        for feature in composite.fields.iter().filter_map(|field| name_feature(&field.sql_type)) {
+            uses.insert((format!("type {}.{}", composite.schema, composite.name), feature));
+        }
+    }
+    uses
+}
+
+/// Names the part of `used` that nodes below feature level 12 cannot read, if it has one.
+fn name_level_12_type(used: &SqlType) -> Option<&'static str> {
+    match used {
+        SqlType::Array(element) => name_level_12_type(element),
+        SqlType::Row(row) => row.fields().iter().find_map(|(_, field)| name_level_12_type(field)),
+        SqlType::Structured(StructuredType::VaryingBits) => Some("The type bit varying"),
+        _ => None,
+    }
 }
 
 fn check_size(what: &str, bytes: usize, bytes_max: usize) -> Result<(), proto::Refusal> {

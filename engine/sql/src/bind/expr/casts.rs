@@ -169,6 +169,17 @@ impl QueryBinder<'_> {
             operand =
                 self.call_built_in("left", vec![convert(operand, &SqlType::Text)?, length])?;
         }
+        if matches!(target, SqlType::Structured(StructuredType::Bits(_)))
+            && operand.result != *target
+        {
+            // An explicit cast pads or truncates a bit string, which the cast from `text` does.
+            if operand.result == SqlType::Unknown && matches!(operand.kind, ExprKind::Constant(_)) {
+                operand = convert(operand, &SqlType::VARYING_BITS)?;
+            }
+            if operand.result.is_bit_string() {
+                operand = convert(operand, &SqlType::Text)?;
+            }
+        }
         // `complete_type` needs this mark if the written target is `name`.
         let inherits = self.has_database_collation(&operand);
         let cast = convert_declared(operand, target)?;

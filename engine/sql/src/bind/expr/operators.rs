@@ -104,6 +104,12 @@ impl QueryBinder<'_> {
             {
                 common = Some(SqlType::HSTORE)
             }
+            ("||", _)
+                if types.iter().any(|it| it.is_bit_string())
+                    && types.contains(&&SqlType::Unknown) =>
+            {
+                common = Some(SqlType::VARYING_BITS)
+            }
             // In `text @@ text`, the right side is plain words.
             ("@@", [_, _]) if types.iter().all(is_string) && *types[0] != SqlType::Dynamic => {
                 let words = operands.split_off(1);

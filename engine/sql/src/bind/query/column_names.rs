@@ -30,6 +30,7 @@ fn name_built_in(built_in: &SqlType) -> String {
         SqlType::Float8 => "float8",
         SqlType::Varchar(_) => "varchar",
         SqlType::Structured(StructuredType::Char(_)) => "bpchar",
+        SqlType::Structured(StructuredType::VaryingBits) => "varbit",
         other => {
             let name = other.to_string();
             return name.replace(" without time zone", "").replace(" with time zone", "tz");

@@ -1,11 +1,13 @@
-//! Built-in functions that search, edit and checksum a `bytea`.
+//! Built-in functions that build, search, edit and checksum a `bytea`.
 
 use std::collections::BTreeSet;
 
 use crate::base::SqlResult;
 use crate::base::sqlstate::{ARRAY_SUBSCRIPT_ERROR, INVALID_PARAMETER_VALUE, SUBSTRING_ERROR};
 use crate::builtins::{AggregateKind, CallContext, FunctionRegistry};
+use crate::value::SqlType;
 use crate::value::SqlValue::{self, Bytes, Int};
+use crate::value::bytes::encode_integer;
 
 /// The byte and the mask of the bit that `(bytes, index)` select.
 fn locate_bit(arguments: &[SqlValue]) -> SqlResult<(usize, u8)> {
@@ -75,6 +77,9 @@ fn join_rows(_: &mut CallContext<'_, '_>, pairs: &[SqlValue]) -> SqlResult<SqlVa
 
 pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
     const PAIR: &str = "bytea, bytea -> bytea";
+    r.add("int2send", "int2 -> bytea", |_, a| Ok(encode_integer(a[0].int(), &SqlType::Int2)));
+    r.add("int4send", "int4 -> bytea", |_, a| Ok(encode_integer(a[0].int(), &SqlType::Int4)));
+    r.add("int8send", "int8 -> bytea", |_, a| Ok(encode_integer(a[0].int(), &SqlType::Int8)));
     r.add("get_bit", "bytea, int8 -> int4", |_, a| {
         locate_bit(a).map(|(at, mask)| Int((a[0].bytes()[at] & mask != 0).into()))
     });

@@ -16,6 +16,7 @@ use crate::syntax::rewrite::literal_lists::OmittedItems;
 use crate::syntax::rewrite::normalize::ALL_ELEMENTS;
 use crate::syntax::tokens::{TokenCursor, locate, tokenize, with_parser_stack};
 use crate::syntax::tree::*;
+use crate::value::structured::read_bit_literal;
 use crate::value::{SqlType, SqlValue};
 
 /// The error hint for the syntax of other SQL dialects.
@@ -101,6 +102,13 @@ pub(in crate::syntax) fn lower_type(data_type: &ast::DataType) -> SqlResult<Type
         error.position = None;
         error
     })
+}
+
+/// Lowers `b'101'` or `x'1f'`.
+fn lower_bits(prefix: char, digits: &str) -> SqlResult<SyntaxExpr> {
+    let bits = read_bit_literal(prefix, digits)?;
+    let bits_type = bits.natural_type();
+    Ok(SyntaxExpr::constant(bits, bits_type))
 }
 
 /// Gives a user-defined type its position in the source. `sqlparser` records none for the names
@@ -363,6 +371,8 @@ impl<'a> TreeLowering<'a> {
             Number(digits, false) => lower_number(digits)?,
             SingleQuotedString(text) | EscapedStringLiteral(text) => make_string(text),
             DollarQuotedString(quoted) => make_string(&quoted.value),
+            SingleQuotedByteStringLiteral(digits) => lower_bits('b', digits)?,
+            HexStringLiteral(digits) => lower_bits('x', digits)?,
             Boolean(value) => SyntaxExpr::constant(SqlValue::Bool(*value), SqlType::Bool),
             Null => SyntaxExpr::constant(SqlValue::Null, SqlType::Unknown),
             Placeholder(name) => match name.strip_prefix('$').and_then(|it| it.parse().ok()) {

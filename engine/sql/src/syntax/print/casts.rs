@@ -14,6 +14,7 @@ use super::types::{CastCategory, ResolvedType, TypeKind};
 use crate::base::quoting::quote_string;
 use crate::base::{FullName, SqlLimits, SqlResult};
 use crate::syntax::tree::QualifiedName;
+use crate::value::structured::read_bit_literal;
 use crate::value::{ObjectClass, SqlMeter, SqlType, SqlValue};
 
 /// An untyped string, or `NULL` for `None`.
@@ -46,6 +47,9 @@ fn find_literal_type(target: &ResolvedType) -> Option<SqlType> {
     if is_string || matches!(base.kind, TypeKind::Enum) {
         return Some(SqlType::Text);
     }
+    if base.is("bit") {
+        return Some(SqlType::VARYING_BITS);
+    }
     SqlType::from_name(base.built_in_name()).filter(|it| !it.has_object_names())
 }
 
@@ -62,6 +66,12 @@ impl DefinitionPrinter<'_> {
         };
         let text = SqlValue::Numeric(number).to_string();
         Ok(self.make_constant(Some(text), &ResolvedType::named(type_name)))
+    }
+
+    /// Prints `b'101'` or `x'1f'`, always with binary digits.
+    pub(super) fn print_bits(&self, prefix: char, digits: &str) -> SqlResult<PrintedExpr> {
+        let text = read_bit_literal(prefix, digits)?.to_string();
+        Ok(self.make_constant(Some(text), &ResolvedType::named("bit")))
     }
 
     /// A constant has a cast unless its text alone gives it the right type.

@@ -57,6 +57,8 @@ impl DefinitionPrinter<'_> {
             | Value::UnicodeStringLiteral(text) => make_literal(Some(text.clone())),
             Value::DollarQuotedString(quoted) => make_literal(Some(quoted.value.clone())),
             Value::Null => make_literal(None),
+            Value::SingleQuotedByteStringLiteral(digits) => self.print_bits('b', digits)?,
+            Value::HexStringLiteral(digits) => self.print_bits('x', digits)?,
             Value::Boolean(value) => {
                 self.make_constant(Some(value.to_string()), &ResolvedType::named("bool"))
             }

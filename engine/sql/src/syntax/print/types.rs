@@ -37,8 +37,8 @@ pub const STANDARD_TYPE_NAMES: [(&str, &str); 24] = [
 ];
 const NAME_SUFFIXES: [&str; 4] = ["precision", "varying", "with time zone", "without time zone"];
 /// The types that overload resolution prefers within their categories.
-const PREFERRED_TYPES: [&str; 7] =
-    ["bool", "float8", "inet", "interval", "oid", "text", "timestamptz"];
+const PREFERRED_TYPES: [&str; 8] =
+    ["bool", "float8", "inet", "interval", "oid", "text", "timestamptz", "varbit"];
 
 #[derive(Clone)]
 pub(super) enum TypeKind {

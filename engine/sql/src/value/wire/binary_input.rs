@@ -121,7 +121,7 @@ impl<'b> BinaryInput<'b, '_> {
     fn read_structured(&mut self, kind: StructuredType) -> SqlResult<SqlValue> {
         let literal: String = match kind {
             StructuredType::Char(_) => decode_utf8(self.reader.read_rest())?.to_owned(),
-            StructuredType::Bits(_) => {
+            StructuredType::Bits(_) | StructuredType::VaryingBits => {
                 let count = self.reader.read_u32()? as usize;
                 let bytes = self.reader.read_bytes(count.div_ceil(8))?;
                 (self.charge)(count)?;

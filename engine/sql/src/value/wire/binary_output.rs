@@ -113,7 +113,7 @@ impl ValueEncoder<'_> {
     ) -> SqlResult<()> {
         match content.kind {
             StructuredType::Char(_) => append_text(value, output),
-            StructuredType::Bits(_) => {
+            StructuredType::Bits(_) | StructuredType::VaryingBits => {
                 output.extend((content.text.len() as u32).to_be_bytes());
                 // Pack the characters `0` and `1` into bytes, and pad the last byte on the right.
                 for digits in content.text.as_bytes().chunks(8) {

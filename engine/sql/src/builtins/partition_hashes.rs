@@ -136,7 +136,9 @@ fn hash_structured(value: &SqlValue, structured: &StructuredValue) -> i64 {
         StructuredType::Inet | StructuredType::Cidr => {
             parse_network(&structured.text).map_or(0, hash_network)
         }
-        StructuredType::MacAddress | StructuredType::ObjectId => hash_value(&structured.parts[0]),
+        StructuredType::MacAddress | StructuredType::MacAddress8 | StructuredType::ObjectId => {
+            hash_value(&structured.parts[0])
+        }
         StructuredType::TimeTz => {
             hash_integer(structured.local_time()) ^ hash_integer(-structured.offset() / SECOND)
         }

@@ -9,7 +9,7 @@ use crate::syntax::tree::QualifiedName;
 use crate::value::SqlType;
 
 const TYPES: &str = "box cid circle datemultirange int4multirange int8multirange line lseg \
-    macaddr8 nummultirange path pg_lsn pg_snapshot polygon tid tsmultirange tstzmultirange xid";
+    nummultirange path pg_lsn pg_snapshot polygon tid tsmultirange tstzmultirange xid";
 
 /// The absent functions, separated by spaces. The name of each type in `TYPES` counts as one too.
 const FUNCTIONS: &str = "bound_box cash_words cursor_to_xml database_to_xml multirange \

@@ -2,7 +2,9 @@
 //! this module performs them and charges the meter for their work and memory.
 
 use super::datetime::time::{DAY, join_timestamp, out_of_range, round_timestamp};
-use super::structured::{build_network, convert_integer_to_bits, parse_network, read_bits};
+use super::structured::{
+    build_network, convert_integer_to_bits, narrow_mac_address, parse_network, read_bits,
+};
 use super::text::build_vector;
 use crate::base::limits::BYTES_PER_UNIT;
 use crate::base::{SqlResult, sqlstate};
@@ -151,6 +153,11 @@ impl SqlValue {
             (Structured(value), To::Structured(kind @ StructuredType::Cidr)) => {
                 let network = parse_network(&value.text).map(|it| build_network(it, *kind));
                 network.map_or_else(|| kind.parse(&value.text), Ok)?
+            }
+            (Structured(value), To::Structured(StructuredType::MacAddress))
+                if value.kind == StructuredType::MacAddress8 =>
+            {
+                narrow_mac_address(value)?
             }
             (Text(text), To::Structured(StructuredType::Bits(length))) => {
                 read_bits(text, *length, true)?

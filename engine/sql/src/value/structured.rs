@@ -44,6 +44,8 @@ pub enum StructuredType {
     Cidr,
     /// `macaddr`.
     MacAddress,
+    /// `macaddr8`.
+    MacAddress8,
     /// `time with time zone`.
     TimeTz,
     /// `point`.
@@ -85,7 +87,7 @@ pub struct StructuredValue {
     pub(crate) text_query: Option<Box<TextQueryValue>>,
 }
 
-const TYPE_NAMES: [(&str, StructuredType); 29] = [
+const TYPE_NAMES: [(&str, StructuredType); 30] = [
     ("bit", StructuredType::Bits(1)),
     ("bit varying", StructuredType::VaryingBits),
     ("varbit", StructuredType::VaryingBits),
@@ -95,6 +97,7 @@ const TYPE_NAMES: [(&str, StructuredType); 29] = [
     ("inet", StructuredType::Inet),
     ("cidr", StructuredType::Cidr),
     ("macaddr", StructuredType::MacAddress),
+    ("macaddr8", StructuredType::MacAddress8),
     ("time with time zone", StructuredType::TimeTz),
     ("timetz", StructuredType::TimeTz),
     ("point", StructuredType::Point),
@@ -158,7 +161,7 @@ impl StructuredType {
             Self::Inet | Self::Cidr => parse_network(text)
                 .filter(|it| self == Self::Inet || it.addr() == it.network())
                 .map(|it| build_network(it, self)),
-            Self::MacAddress => parse_mac_address(trimmed),
+            Self::MacAddress | Self::MacAddress8 => parse_mac_address(trimmed, self),
             Self::Point => parse_point(trimmed),
             // Never parse a `regclass` from a string. Functions put these values into dynamic SQL,
             // so only a catalog lookup may create one.
@@ -333,10 +336,34 @@ fn parse_object_id(text: &str) -> SqlResult<SqlValue> {
     Ok(StructuredType::ObjectId.build(number.to_string(), vec![SqlValue::Int(number)]))
 }
 
-fn parse_mac_address(text: &str) -> Option<SqlValue> {
-    let bytes = hex::decode(text.replace([':', '-', '.'], "")).ok().filter(|it| it.len() == 6)?;
+fn build_mac_address(bytes: Vec<u8>, kind: StructuredType) -> SqlValue {
     let groups: Vec<_> = bytes.chunks(1).map(hex::encode).collect();
-    Some(StructuredType::MacAddress.build(groups.join(":"), vec![SqlValue::Bytes(bytes.into())]))
+    kind.build(groups.join(":"), vec![SqlValue::Bytes(bytes.into())])
+}
+
+fn parse_mac_address(text: &str, kind: StructuredType) -> Option<SqlValue> {
+    let mut bytes = hex::decode(text.replace([':', '-', '.'], "")).ok()?;
+    match (kind, bytes.len()) {
+        (StructuredType::MacAddress, 6) | (StructuredType::MacAddress8, 8) => {}
+        // EUI-64 extends an address of 6 bytes in its middle.
+        (StructuredType::MacAddress8, 6) => {
+            bytes.insert(3, 0xff);
+            bytes.insert(4, 0xfe);
+        }
+        _ => return None,
+    }
+    Some(build_mac_address(bytes, kind))
+}
+
+/// Converts a `macaddr8` that extends a `macaddr` back to that.
+pub(crate) fn narrow_mac_address(address: &StructuredValue) -> SqlResult<SqlValue> {
+    let &[a, b, c, 0xff, 0xfe, d, e, f] = address.parts[0].bytes() else {
+        bail!(
+            sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
+            "macaddr8 data out of range to convert to macaddr"
+        )
+    };
+    Ok(build_mac_address(vec![a, b, c, d, e, f], StructuredType::MacAddress))
 }
 
 /// Reads an IP address with an optional prefix length, in PostgreSQL's syntax.

@@ -308,8 +308,10 @@ impl SqlType {
             // Earlier versions had paths of the type `text`.
             (Text | Varchar(_), Structured(StructuredType::JsonPath)) => Implicit,
             (Structured(StructuredType::Cidr), Structured(StructuredType::Inet))
+            | (Structured(StructuredType::MacAddress), Structured(StructuredType::MacAddress8))
             | (Time, Structured(StructuredType::TimeTz)) => Implicit,
             (Structured(StructuredType::Inet), Structured(StructuredType::Cidr))
+            | (Structured(StructuredType::MacAddress8), Structured(StructuredType::MacAddress))
             | (TimestampTz, Structured(StructuredType::TimeTz))
             | (Structured(StructuredType::TimeTz), Time) => Assignment,
             (Int2 | Int4 | Int8, Structured(ObjectId | ObjectName(_)))

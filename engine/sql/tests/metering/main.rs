@@ -63,6 +63,7 @@ fn list_types(overloads: &[BuiltInOverload]) -> Vec<(SqlType, Vec<SqlValue>)> {
         rounded,
         Structured(StructuredType::Bits(1)),
         Structured(StructuredType::MacAddress),
+        Structured(StructuredType::MacAddress8),
         Structured(StructuredType::TimeTz),
     ];
     let mut types = Vec::new();

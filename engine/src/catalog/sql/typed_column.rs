@@ -207,7 +207,8 @@ impl<'t> TypedColumn<'t> {
                     StructuredType::Char(Some(_))
                     | StructuredType::Inet
                     | StructuredType::Cidr
-                    | StructuredType::MacAddress,
+                    | StructuredType::MacAddress
+                    | StructuredType::MacAddress8,
                 ) => SqlValue::parse(&value.to_string(), self.column_type).ok()?.to_string().into(),
                 _ => return None,
             },

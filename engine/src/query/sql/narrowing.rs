@@ -284,7 +284,7 @@ pub fn is_indexable(column_type: &SqlType) -> bool {
         }
         Structured(kind) => {
             use StructuredType::*;
-            matches!(kind, Char(_) | Inet | Cidr | MacAddress)
+            matches!(kind, Char(_) | Inet | Cidr | MacAddress | MacAddress8)
         }
         other => !matches!(other, Interval | Json | Jsonb | Vector(_) | Row(_) | Record),
     }

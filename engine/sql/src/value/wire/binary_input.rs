@@ -138,6 +138,7 @@ impl<'b> BinaryInput<'b, '_> {
                 format!("{address}/{prefix_bits}")
             }
             StructuredType::MacAddress => hex::encode(self.reader.read_bytes(6)?),
+            StructuredType::MacAddress8 => hex::encode(self.reader.read_rest()),
             StructuredType::TimeTz => {
                 let micros = self.read_time()?;
                 // The format counts seconds west of UTC, whereas offsets here are east of it.

@@ -122,7 +122,9 @@ impl ValueEncoder<'_> {
                 }
             }
             StructuredType::Inet | StructuredType::Cidr => write_network(content, output)?,
-            StructuredType::MacAddress => output.extend_from_slice(content.parts[0].bytes()),
+            StructuredType::MacAddress | StructuredType::MacAddress8 => {
+                output.extend_from_slice(content.parts[0].bytes());
+            }
             StructuredType::TimeTz => {
                 output.extend(content.local_time().to_be_bytes());
                 // The format counts seconds west of UTC.

@@ -96,7 +96,7 @@ pub use value::{
     BaseType, CopyInput, CopyStream, DeclaredDomain, DeclaredType, EnumType, ExactDecimal,
     ItemDecoder, ItemEncoder, JsonOrder, JsonText, JsonValue, ObjectClass, ParameterSpool, RowType,
     SessionZone, SharedList, SpoolTarget, SpooledItem, SpooledList, SqlMeter, SqlType, SqlValue,
-    StringType, StructuredType, StructuredValue, TextOrder, TimeInterval, TranslatedRegex,
-    UNDECLARED_FIELDS, ValueDecoder, build_prefix_sort_key, build_sort_key, collate_text,
-    translate_regex,
+    StringType, StructuredType, StructuredValue, TextOrder, TimeInterval, TimeKind,
+    TranslatedRegex, UNDECLARED_FIELDS, ValueDecoder, build_prefix_sort_key, build_sort_key,
+    collate_text, translate_regex,
 };

@@ -229,6 +229,11 @@ fn spell_type(column_type: &SqlType) -> String {
         SqlType::Numeric(Some((precision, scale))) => format!("numeric({precision},{scale})"),
         SqlType::RoundedTimestamp { has_zone: false, digits } => format!("timestamp({digits})"),
         SqlType::RoundedTimestamp { has_zone: true, digits } => format!("timestamptz({digits})"),
+        SqlType::RoundedTime { kind, digits } => match kind {
+            aerodb_sql::TimeKind::Local => format!("time({digits})"),
+            aerodb_sql::TimeKind::Zoned => format!("timetz({digits})"),
+            aerodb_sql::TimeKind::Interval => format!("interval({digits})"),
+        },
         SqlType::Varchar(length) => format!("varchar({length})"),
         SqlType::Structured(aerodb_sql::StructuredType::Char(length)) => {
             length.map_or("text".to_owned(), |length| format!("char({length})"))

@@ -12,7 +12,7 @@ use super::reader::DefinitionReader;
 use super::tables::{COLUMN_OPTIONS, read_default_expression};
 use crate::model::{ColumnType, ElementType, ModelDomain, describe_key};
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
-use crate::translation::sql::type_text;
+use crate::translation::sql::{TIME_TYPES, type_text};
 
 /// The maximum number of labels in an enum.
 const LABELS_MAX: usize = 10_000;
@@ -79,12 +79,14 @@ impl DefinitionReader {
                 ElementType::BuiltIn(format!("vector{dimensions}"))
             }
             // The printed name lacks the precision, which matters unless it is the default of 6.
-            Ok(printed) if printed.starts_with("timestamp with") && name.is_at("(") => {
+            Ok(printed)
+                if name.is_at("(")
+                    && let Some((long, short)) = find_time_type(&printed) =>
+            {
                 name.expect("(")?;
-                let short = if printed.contains("without") { "timestamp" } else { "timestamptz" };
                 let digits = name.read_integer()?;
                 let rounded = format!("{short}({digits})");
-                ElementType::BuiltIn(if digits == 6 { printed } else { rounded })
+                ElementType::BuiltIn(if digits == 6 { long.to_owned() } else { rounded })
             }
             Ok(printed)
                 if key.name != "hstore" && !printed.contains('.') && is_built_in(&printed) =>
@@ -247,6 +249,11 @@ impl DefinitionReader {
         self.is_stale = true;
         Ok(())
     }
+}
+
+/// The entry of [`TIME_TYPES`] for a printed type.
+fn find_time_type(printed: &str) -> Option<(&'static str, &'static str)> {
+    TIME_TYPES.into_iter().find(|(long, _)| printed.split('(').next() == Some(*long))
 }
 
 /// `sqlparser` also knows the types of other databases, whose names an app can use for its own.

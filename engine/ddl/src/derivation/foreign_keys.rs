@@ -257,6 +257,8 @@ fn name_family(column_type: &ColumnType) -> (String, bool) {
         ElementType::BuiltIn(name) => match name.split('(').next().unwrap_or_default() {
             "smallint" | "integer" => "bigint",
             "character varying" | "name" => "text",
+            "time" => "time without time zone",
+            "timetz" => "time with time zone",
             "timestamp" => "timestamp without time zone",
             "timestamptz" => "timestamp with time zone",
             other => other,

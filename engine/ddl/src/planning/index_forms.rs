@@ -34,7 +34,8 @@ fn is_ascii_key(model: &DefinitionModel, table: &ModelTable, source: &str) -> bo
 fn needs_normalized_keys(model: &DefinitionModel, table: &ModelTable) -> bool {
     let is_interval = |name: &String| {
         let column = table.find_column(name);
-        column.is_some_and(|it| render_type(model.resolve_type(&it.column_type)) == "interval")
+        let type_name = column.map(|it| render_type(model.resolve_type(&it.column_type)));
+        type_name.is_some_and(|it| it.starts_with("interval") && !it.ends_with("[]"))
     };
     let unique = || table.indexes.iter().filter(|it| it.is_unique);
     let mut keys = unique().flat_map(|it| &it.keys);

@@ -61,11 +61,11 @@ impl ColumnField {
 
 pub(crate) fn describe_type(column_type: &ColumnType) -> String {
     let element = match &column_type.element {
-        ElementType::BuiltIn(name) => match name.split_once('(') {
-            Some(("timestamp", _)) => "timestamp without time zone".to_owned(),
-            Some(("timestamptz", _)) => "timestamp with time zone".to_owned(),
-            _ => name.clone(),
-        },
+        ElementType::BuiltIn(name) => {
+            let plain = name.split('(').next().unwrap_or_default();
+            let time_type = super::sql::TIME_TYPES.into_iter().find(|it| it.1 == plain);
+            time_type.map_or_else(|| name.clone(), |it| it.0.to_owned())
+        }
         ElementType::Named(FullName { schema, name }) => format!("{schema}.{name}"),
     };
     if column_type.is_array { element + "[]" } else { element }

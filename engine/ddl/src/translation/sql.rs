@@ -13,6 +13,16 @@ use sqlparser::tokenizer::{Token, Tokenizer};
 /// The maximum length of an expression that is parsed.
 const EXPRESSION_BYTES_MAX: usize = 16 << 10;
 
+/// The types that have fractions of a second: the name that PostgreSQL prints, and the one that is
+/// stored with a precision, as in `timetz(3)`.
+pub(crate) const TIME_TYPES: [(&str, &str); 5] = [
+    ("interval", "interval"),
+    ("time with time zone", "timetz"),
+    ("time without time zone", "time"),
+    ("timestamp with time zone", "timestamptz"),
+    ("timestamp without time zone", "timestamp"),
+];
+
 /// The name of an identifier, in lowercase unless it is quoted.
 pub fn name_of(ident: &Ident) -> String {
     if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() }

@@ -1,6 +1,6 @@
 //! Parses and lowers `time(p)`, `interval(p)`, interval qualifiers such as `DAY TO MINUTE`, and `AT
-//! LOCAL`. [`SqlType`] has no such modifiers, so a cast with one becomes a plain cast followed by
-//! an internal operator that rounds (`[precision]`) or truncates (`[unit]`).
+//! LOCAL`. [`SqlType`] has no qualifiers, so a cast with one becomes a plain cast followed by an
+//! internal operator that truncates (`[unit]`).
 
 use sqlparser::ast::{self, DataType, Expr};
 use sqlparser::parser::{Parser, ParserError};
@@ -12,7 +12,7 @@ use super::tree::{SyntaxExpr, TypeSyntax};
 use crate::base::{SqlResult, sqlstate};
 use crate::value::datetime::interval_input::IntervalQualifier;
 use crate::value::datetime::time_units::TimeUnit;
-use crate::value::{SqlType, SqlValue, TimeInterval};
+use crate::value::{SqlType, SqlValue, TimeInterval, TimeKind};
 
 /// Parses `interval(p) 'literal'` as a cast, because `sqlparser` drops the precision.
 pub(super) fn parse_rounded_interval(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
@@ -68,14 +68,14 @@ fn read_qualifier(largest: &str, smallest: &str) -> SqlResult<IntervalQualifier>
     }
 }
 
-impl TreeLowering<'_> {
-    /// Rounds to `precision` fractional digits. Values have 6, so 6 or more changes nothing.
-    fn round_seconds(&self, operand: SyntaxExpr, precision: Option<u64>) -> SyntaxExpr {
-        let Some(digits @ 0..6) = precision else { return operand };
-        let digits = SyntaxExpr::constant(SqlValue::Int(digits.cast_signed()), SqlType::Int4);
-        SyntaxExpr::Operator("[precision]".to_owned(), vec![operand, digits], self.position)
-    }
+/// Rounds to `precision` fractional digits. Values have 6, so 6 or more changes nothing.
+fn round_seconds(operand: SyntaxExpr, kind: TimeKind, precision: Option<u64>) -> SyntaxExpr {
+    let Some(digits @ 0..6) = precision else { return operand };
+    let rounded = SqlType::RoundedTime { kind, digits: digits as u32 };
+    SyntaxExpr::Cast(Box::new(operand), TypeSyntax::BuiltIn(rounded))
+}
 
+impl TreeLowering<'_> {
     /// Casts to an interval with a qualifier, whose `units` are `["DAY", "MINUTE"]` for `DAY TO
     /// MINUTE`. A literal is parsed here, because the qualifier decides what its numbers mean: `'5'
     /// DAY` is five days.
@@ -110,11 +110,17 @@ impl TreeLowering<'_> {
             DataType::Interval { fields, precision } => {
                 let written = fields.as_ref().map(ToString::to_string).unwrap_or_default();
                 let units: Vec<_> = written.split_terminator(" TO ").collect();
-                self.round_seconds(self.cast_to_interval(operand, &units)?, *precision)
+                round_seconds(
+                    self.cast_to_interval(operand, &units)?,
+                    TimeKind::Interval,
+                    *precision,
+                )
             }
             DataType::Time(precision, zone) => {
                 let target = lower_type(&DataType::Time(None, *zone))?;
-                self.round_seconds(SyntaxExpr::Cast(Box::new(operand), target), *precision)
+                let is_local = matches!(target, TypeSyntax::BuiltIn(SqlType::Time));
+                let kind = if is_local { TimeKind::Local } else { TimeKind::Zoned };
+                round_seconds(SyntaxExpr::Cast(Box::new(operand), target), kind, *precision)
             }
             other => SyntaxExpr::Cast(Box::new(operand), lower_type(other)?),
         })
@@ -135,6 +141,7 @@ impl TreeLowering<'_> {
             leading_field.iter().chain(last_field).map(ToString::to_string).collect();
         let units: Vec<_> = written.iter().map(String::as_str).collect();
         let cast = self.cast_to_interval(make_literal(&text), &units)?;
-        Ok(self.round_seconds(cast, fractional_seconds_precision.or(*leading_precision)))
+        let precision = fractional_seconds_precision.or(*leading_precision);
+        Ok(round_seconds(cast, TimeKind::Interval, precision))
     }
 }

@@ -1,7 +1,7 @@
 //! Casts of values at run time. `SqlType::casts_to` decides which casts a statement may use, and
 //! this module performs them and charges the meter for their work and memory.
 
-use super::datetime::time::{DAY, join_timestamp, out_of_range, round_timestamp};
+use super::datetime::time::{DAY, join_timestamp, out_of_range, round_fraction};
 use super::structured::{
     build_network, convert_integer_to_bits, narrow_mac_address, parse_network, read_bits,
 };
@@ -91,8 +91,13 @@ impl SqlValue {
             }
             return Ok(self);
         }
-        if let SqlType::RoundedTimestamp { digits, .. } = target {
-            return round_timestamp(self.cast(source, &target.base(), meter)?, *digits);
+        if matches!(source, SqlType::RoundedTime { .. }) {
+            return self.cast(&source.base(), target, meter);
+        }
+        if let SqlType::RoundedTimestamp { digits, .. } | SqlType::RoundedTime { digits, .. } =
+            target
+        {
+            return round_fraction(self.cast(source, &target.base(), meter)?, *digits);
         }
         self.prepare_cast(target, meter)?.cast_in_utc(source, target, meter)
     }

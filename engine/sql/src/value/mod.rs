@@ -47,7 +47,7 @@ pub use self::regex::{TranslatedRegex, translate_regex};
 pub use self::spooled_list::{ItemDecoder, ItemEncoder, SpoolTarget, SpooledItem, SpooledList};
 pub use self::stored::decoder::ValueDecoder;
 pub use self::structured::{StructuredType, StructuredValue};
-pub use self::types::{EnumType, RowType, SqlType, UNDECLARED_FIELDS};
+pub use self::types::{EnumType, RowType, SqlType, TimeKind, UNDECLARED_FIELDS};
 
 /// The overhead that a list, and each of its items, counts for in the memory budget.
 const ITEM_BYTES: usize = 16;

@@ -376,8 +376,8 @@ impl SqlValue {
             SqlType::Time => Self::Time(DateTimeInput::parse_time(text)?.micros),
             SqlType::Timestamp => Self::Timestamp(DateTimeInput::parse_date(text)?.to_local()?),
             SqlType::TimestampTz => Self::TimestampTz(DateTimeInput::parse_date(text)?.to_utc()?),
-            SqlType::RoundedTimestamp { digits, .. } => {
-                time::round_timestamp(Self::parse(text, &target.base())?, *digits)?
+            SqlType::RoundedTimestamp { digits, .. } | SqlType::RoundedTime { digits, .. } => {
+                time::round_fraction(Self::parse(text, &target.base())?, *digits)?
             }
             SqlType::Interval => Self::Interval(TimeInterval::parse(text)?),
             SqlType::Json => return JsonText::parse_within(text, charge).map(Self::JsonText),

@@ -60,6 +60,13 @@ pub enum SqlType {
     },
     /// `interval`.
     Interval,
+    /// `time(p)`, `timetz(p)` or `interval(p)` with a precision below 6.
+    RoundedTime {
+        /// The type without its precision.
+        kind: TimeKind,
+        /// The digits of a second's fraction.
+        digits: u32,
+    },
     /// `json`, which keeps its text.
     Json,
     /// `jsonb`.
@@ -76,6 +83,17 @@ pub enum SqlType {
     Row(Arc<RowType>),
     /// A row whose fields are known only at run time.
     Record,
+}
+
+/// The type that a [`SqlType::RoundedTime`] rounds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TimeKind {
+    /// `time`.
+    Local,
+    /// `timetz`.
+    Zoned,
+    /// `interval`.
+    Interval,
 }
 
 /// An enum type.
@@ -232,6 +250,11 @@ impl SqlType {
             Self::Varchar(_) => Self::Text,
             Self::RoundedTimestamp { has_zone: false, .. } => Self::Timestamp,
             Self::RoundedTimestamp { has_zone: true, .. } => Self::TimestampTz,
+            Self::RoundedTime { kind: TimeKind::Local, .. } => Self::Time,
+            Self::RoundedTime { kind: TimeKind::Zoned, .. } => {
+                Self::Structured(StructuredType::TimeTz)
+            }
+            Self::RoundedTime { kind: TimeKind::Interval, .. } => Self::Interval,
             Self::Structured(StructuredType::Char(_)) => {
                 Self::Structured(StructuredType::Char(None))
             }
@@ -239,6 +262,18 @@ impl SqlType {
             Self::Array(element) => element.base().to_array(),
             other => other.clone(),
         }
+    }
+
+    /// This type with `digits` fractional digits, if it is `time`, `timetz` or `interval`. Values
+    /// have 6 digits, so that precision gives the type itself.
+    pub(crate) fn with_time_precision(&self, digits: u32) -> Option<Self> {
+        let kind = match self {
+            Self::Time => TimeKind::Local,
+            Self::Structured(StructuredType::TimeTz) => TimeKind::Zoned,
+            Self::Interval => TimeKind::Interval,
+            _ => return None,
+        };
+        Some(if digits < 6 { Self::RoundedTime { kind, digits } } else { self.clone() })
     }
 
     /// This type, or `text` if it is still `Unknown`.
@@ -302,7 +337,10 @@ impl SqlType {
         let ((from, from_rank), (to, to_rank)) = (self.category(), target.category());
         let needed = match (self, target) {
             _ if self == target => Implicit,
-            (RoundedTimestamp { .. }, _) => return self.base().casts_to(target, context),
+            (RoundedTimestamp { .. } | RoundedTime { .. }, _) => {
+                return self.base().casts_to(target, context);
+            }
+            (_, RoundedTime { .. }) => return self.casts_to(&target.base(), context),
             (Unknown | Dynamic, _) | (Vector(_), Vector(_)) | (Time, Interval) => Implicit,
             (Row(_) | Record, Record) => Implicit,
             // Earlier versions had paths of the type `text`.
@@ -436,7 +474,9 @@ impl fmt::Display for SqlType {
             Self::Time => "time without time zone",
             Self::Timestamp => "timestamp without time zone",
             Self::TimestampTz => "timestamp with time zone",
-            Self::RoundedTimestamp { .. } => return write!(f, "{}", self.base()),
+            Self::RoundedTimestamp { .. } | Self::RoundedTime { .. } => {
+                return write!(f, "{}", self.base());
+            }
             Self::Interval => "interval",
             Self::Json => "json",
             Self::Jsonb => "jsonb",

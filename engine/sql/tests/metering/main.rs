@@ -11,7 +11,7 @@ use std::sync::Arc;
 use aerodb_sql::testing::{BuiltInOverload, MemoryDatabase, cast_value};
 use aerodb_sql::{
     EnumType, ErrorKind, RowType, SqlLimits, SqlResult, SqlSession, SqlStatement, SqlType,
-    SqlValue, StructuredType,
+    SqlValue, StructuredType, TimeKind,
 };
 
 use samples::list_samples;
@@ -61,6 +61,7 @@ fn list_types(overloads: &[BuiltInOverload]) -> Vec<(SqlType, Vec<SqlValue>)> {
         scaled.to_array(),
         scaled,
         rounded,
+        RoundedTime { kind: TimeKind::Interval, digits: 0 },
         Structured(StructuredType::Bits(1)),
         Structured(StructuredType::MacAddress),
         Structured(StructuredType::MacAddress8),

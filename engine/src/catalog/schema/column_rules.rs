@@ -75,7 +75,7 @@ impl ValueRule {
             | (Self::DateTime, TimestampTz | RoundedTimestamp { has_zone: true, .. })
             | (Self::Text, Text | Varchar(_) | Citext | Bytea | Uuid | Enum(_))
             | (Self::Text, Time | Timestamp | RoundedTimestamp { .. } | Interval)
-            | (Self::Text, Vector(_) | Structured(_)) => true,
+            | (Self::Text, RoundedTime { .. } | Vector(_) | Structured(_)) => true,
             (
                 Self::ShortText(chars_max),
                 Varchar(length) | Structured(StructuredType::Char(Some(length))),

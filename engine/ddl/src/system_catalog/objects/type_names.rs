@@ -18,6 +18,8 @@ use crate::system_catalog::snapshot::CatalogSnapshot;
 const UNKNOWN_TYPE: TypeUse = TypeUse { oid: 705, modifier: -1 };
 /// PostgreSQL adds the size of a value's header to the modifiers of strings and `numeric`.
 const HEADER_BYTES: i32 = 4;
+/// The upper 16 bits of the modifier of an `interval` that has all fields, from years to seconds.
+const ALL_INTERVAL_FIELDS: i64 = 0x7fff << 16;
 
 impl TypeEntry {
     /// Packs the numbers after a type name into a modifier, or returns `None` on overflow. For
@@ -31,6 +33,7 @@ impl TypeEntry {
                 .checked_add(*scale.first().unwrap_or(&0))?
                 .checked_add(header)?,
             ("varchar" | "bpchar", [length]) => length.checked_add(header)?,
+            ("interval", [digits]) => digits.checked_add(ALL_INTERVAL_FIELDS)?,
             (_, [number, ..]) => *number,
         };
         i32::try_from(modifier).ok()
@@ -42,6 +45,9 @@ impl TypeEntry {
             _ if modifier < 0 => Vec::new(),
             "numeric" => vec![(modifier - HEADER_BYTES) >> 16, (modifier - HEADER_BYTES) & 0xffff],
             "varchar" | "bpchar" => vec![modifier - HEADER_BYTES],
+            // All bits are set if it has fields but no precision.
+            "interval" if modifier & 0xffff == 0xffff => Vec::new(),
+            "interval" => vec![modifier & 0xffff],
             _ => vec![modifier],
         }
     }
@@ -122,6 +128,7 @@ impl CatalogSnapshot {
             SqlType::Varchar(size)
             | SqlType::Vector(Some(size))
             | SqlType::RoundedTimestamp { digits: size, .. }
+            | SqlType::RoundedTime { digits: size, .. }
             | SqlType::Structured(StructuredType::Char(Some(size)))
             | SqlType::Structured(StructuredType::Bits(size)) => {
                 format!("{compiled}({size})")

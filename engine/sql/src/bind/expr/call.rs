@@ -121,7 +121,7 @@ impl QueryBinder<'_> {
         if !names_own_function && name == "overlaps" && arguments.len() == 4 {
             // Convert a period given as `(start, length)` to `(start, start + length)`.
             for end in [1, 3] {
-                if arguments[end].result == SqlType::Interval {
+                if arguments[end].result.base() == SqlType::Interval {
                     arguments[end] =
                         self.bind_built_in_operator("+", arguments[end - 1..=end].to_vec())?;
                 }

@@ -13,12 +13,11 @@ use crate::value::datetime::calendar::{
 };
 use crate::value::datetime::time::{
     DAY, HOUR, INFINITY, MINUTE, SECOND, add_micros, check_timestamp, join_date, join_timestamp,
-    map_finite, out_of_range, round_micros, round_timestamp,
+    map_finite, out_of_range, round_fraction,
 };
 use crate::value::datetime::time_units::TimeUnit;
 use crate::value::datetime::time_units::TimeUnit::*;
 use crate::value::datetime::zone_names::WrittenZone;
-use crate::value::structured::build_zoned_time;
 use crate::value::{ExactDecimal, SessionZone, SqlValue, TimeInterval};
 
 fn read_unit(name: &SqlValue) -> SqlResult<TimeUnit> {
@@ -193,16 +192,7 @@ pub(in crate::builtins) fn round_seconds(
     let Ok(digits) = u32::try_from(digits.int()) else {
         bail!(sqlstate::INVALID_PARAMETER_VALUE, "the precision must not be negative")
     };
-    Ok(match value {
-        Time(micros) => Time(round_micros(micros, digits)?),
-        Structured(time) => {
-            build_zoned_time(round_micros(time.local_time(), digits)?, time.offset())
-        }
-        Interval(it) if it.find_infinity() == 0 => {
-            Interval(TimeInterval { micros: round_micros(it.micros, digits)?, ..it })
-        }
-        other => round_timestamp(other, digits)?,
-    })
+    round_fraction(value, digits)
 }
 
 /// Builds a date from the arguments `(year, month, day)`. A negative year is BC.
@@ -310,11 +300,6 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
         truncate_instant,
     );
     r.add_typed("date_trunc", "text, interval -> interval", |_, a| truncate_interval(&a[0], &a[1]));
-    // These operators apply the modifier of a cast, as in `time(0)` and `interval minute`.
-    r.add(
-        "[precision]",
-        "time, int4 -> time; timetz, int4 -> timetz; interval, int4 -> interval",
-        |_, a| round_seconds(a[0].clone(), a.get(1)),
-    );
+    // This operator applies the qualifier of a cast, as in `interval minute`.
     r.add("[unit]", "interval, text -> interval", |_, a| truncate_interval(&a[1], &a[0]));
 }

@@ -114,6 +114,7 @@ impl SqlType {
             | Self::RoundedTimestamp { .. }
             | Self::Interval
             | Self::Structured(DateRange | TimestampRange | TimestampTzRange) => true,
+            Self::RoundedTime { .. } => self.base().has_styled_input(),
             Self::Array(element) => element.has_styled_input(),
             Self::Row(row) => row.fields.iter().any(|field| field.1.has_styled_input()),
             _ => false,
@@ -125,7 +126,7 @@ impl SqlType {
 pub(crate) fn is_styled_literal(text: &str, target: &SqlType) -> bool {
     match target {
         _ if !target.has_styled_input() => false,
-        SqlType::Interval => read_standard_negation(text).is_some(),
+        SqlType::Interval | SqlType::RoundedTime { .. } => read_standard_negation(text).is_some(),
         SqlType::Array(_) | SqlType::Row(_) | SqlType::Structured(_) => {
             // A quoted element can contain commas.
             let quoted = text.split(['"', '\\']);

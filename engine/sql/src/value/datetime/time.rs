@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use super::calendar::{JULIAN_DAY_OF_1970, count_days, count_month_days, split_date};
 use crate::base::{SqlError, SqlResult, sqlstate};
+use crate::value::structured::build_zoned_time;
 use crate::value::{SqlValue, TimeInterval};
 
 pub(crate) const SECOND: i64 = 1_000_000;
@@ -102,6 +103,20 @@ pub(crate) fn round_timestamp(value: SqlValue, digits: u32) -> SqlResult<SqlValu
         SqlValue::TimestampTz(micros) => map_finite(micros, round).map(SqlValue::TimestampTz),
         _ => Ok(value),
     }
+}
+
+/// Rounds a time, timestamp or interval to `digits` fractional digits.
+pub(crate) fn round_fraction(value: SqlValue, digits: u32) -> SqlResult<SqlValue> {
+    Ok(match value {
+        SqlValue::Time(micros) => SqlValue::Time(round_micros(micros, digits)?),
+        SqlValue::Structured(time) => {
+            build_zoned_time(round_micros(time.local_time(), digits)?, time.offset())
+        }
+        SqlValue::Interval(it) if it.find_infinity() == 0 => {
+            SqlValue::Interval(TimeInterval { micros: round_micros(it.micros, digits)?, ..it })
+        }
+        other => round_timestamp(other, digits)?,
+    })
 }
 
 pub(crate) fn add_interval(timestamp: i64, interval: TimeInterval) -> SqlResult<i64> {

@@ -95,6 +95,7 @@ impl SqlType {
             Self::TimestampTz
             | Self::RoundedTimestamp { has_zone: true, .. }
             | Self::Structured(StructuredType::TimeTz | StructuredType::TimestampTzRange) => true,
+            Self::RoundedTime { .. } => self.base().has_time_zone(),
             Self::Array(element) => element.has_time_zone(),
             Self::Row(row) => row.fields.iter().any(|field| field.1.has_time_zone()),
             _ => false,

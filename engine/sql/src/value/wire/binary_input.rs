@@ -13,7 +13,7 @@ use super::{
 };
 use crate::base::{ConversionCharge, SqlResult, sqlstate};
 use crate::value::datetime::time::{
-    DAY, HOUR, INFINITY, SECOND, check_date, check_timestamp, out_of_range, round_timestamp,
+    DAY, HOUR, INFINITY, SECOND, check_date, check_timestamp, out_of_range, round_fraction,
 };
 use crate::value::dimensions::{check_dimension_count, count_elements};
 use crate::value::hstore::{build_hstore, build_pair};
@@ -67,8 +67,8 @@ impl<'b> BinaryInput<'b, '_> {
             SqlType::Time => SqlValue::Time(self.read_time()?),
             SqlType::Timestamp => SqlValue::Timestamp(self.read_timestamp()?),
             SqlType::TimestampTz => SqlValue::TimestampTz(self.read_timestamp()?),
-            SqlType::RoundedTimestamp { digits, .. } => {
-                round_timestamp(self.read_value(&target.base())?, *digits)?
+            SqlType::RoundedTimestamp { digits, .. } | SqlType::RoundedTime { digits, .. } => {
+                round_fraction(self.read_value(&target.base())?, *digits)?
             }
             SqlType::Interval => SqlValue::Interval(TimeInterval {
                 micros: self.reader.read_i64()?,

@@ -311,6 +311,7 @@ fn list_modifiers(built_in: &SqlType) -> Vec<u32> {
         SqlType::Varchar(size)
         | SqlType::Vector(Some(size))
         | SqlType::RoundedTimestamp { digits: size, .. }
+        | SqlType::RoundedTime { digits: size, .. }
         | SqlType::Structured(StructuredType::Char(Some(size)) | StructuredType::Bits(size)) => {
             vec![size]
         }
@@ -334,6 +335,7 @@ fn build_named_type(name: &str, modifiers: &[u32]) -> Option<SqlType> {
         ("timestamp without time zone", &[digits]) => {
             SqlType::RoundedTimestamp { has_zone: false, digits }
         }
+        (_, &[digits]) => SqlType::from_name(name)?.with_time_precision(digits)?,
         _ => return None,
     })
 }

@@ -236,7 +236,7 @@ fn spell_type(column_type: &SqlType) -> String {
         },
         SqlType::Varchar(length) => format!("varchar({length})"),
         SqlType::Structured(aerodb_sql::StructuredType::Char(length)) => {
-            length.map_or("text".to_owned(), |length| format!("char({length})"))
+            length.map_or("bpchar".to_owned(), |length| format!("char({length})"))
         }
         SqlType::Structured(aerodb_sql::StructuredType::Bits(length)) => format!("bit({length})"),
         SqlType::Vector(Some(dimensions)) => format!("vector({dimensions})"),

@@ -34,7 +34,11 @@ pub(crate) fn lacks_native_form(
     !index.operators.is_empty()
         || index.is_unique
             && columns.any(|it| {
-                model.resolve_type(&it.column_type).is_array || model.is_composite(&it.column_type)
+                let base = model.resolve_type(&it.column_type);
+                // A `bpchar` is stored with its trailing spaces, which comparisons ignore.
+                base.is_array
+                    || model.is_composite(&it.column_type)
+                    || render_type(base) == "bpchar"
             })
 }
 

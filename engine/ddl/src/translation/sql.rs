@@ -158,6 +158,8 @@ fn normal_type(text: &str) -> String {
         "bool" => "boolean",
         "varbit" => "bit varying",
         "varchar" | "char varying" | "nvarchar" => "character varying",
+        // Without a length, `character` means `character(1)`, but `bpchar` has no limit.
+        "bpchar" if modifiers.is_empty() => "bpchar",
         "char" | "bpchar" => "character",
         "timestamptz" => "timestamp with time zone",
         "timestamp" => "timestamp without time zone",
@@ -280,6 +282,8 @@ mod tests {
             ("int", "integer"),
             ("INT8", "bigint"),
             ("bigserial", "bigserial"),
+            ("bpchar", "bpchar"),
+            ("bpchar(3)", "character(3)"),
             ("varchar(80)", "character varying(80)"),
             ("timestamptz(3)", "timestamp with time zone"),
             ("timestamp(6) without time zone", "timestamp without time zone"),

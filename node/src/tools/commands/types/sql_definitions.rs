@@ -295,7 +295,7 @@ impl SqlDefinitions {
             "smallint" | "integer" | "bigint" | "int" | "int2" | "int4" | "int8" | "numeric"
             | "decimal" | "real" | "double" | "float" | "float4" | "float8" => "number",
             "text" | "varchar" | "character" | "bytea" | "uuid" | "date" | "time" | "timestamp"
-            | "timestamptz" | "interval" | "citext" => "string",
+            | "timestamptz" | "interval" | "citext" | "bpchar" => "string",
             "json" | "jsonb" | "dynamic" => "Json",
             // Tables store an array; a function returns the text form. Both are valid input.
             "vector" => "(string | number[])",

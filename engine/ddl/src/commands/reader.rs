@@ -60,7 +60,7 @@ const INERT_SETTINGS: [&str; 6] = [
 ];
 /// Extensions that AeroDB lacks. Creating one only warns, but using its functions or types fails.
 const ABSENT_EXTENSIONS: &str = "autoinc cube dblink earthdistance fuzzystrmatch hypopg \
-    index_advisor insert_username intarray ltree pg_buffercache pg_prewarm pg_repack \
+    index_advisor insert_username intarray pg_buffercache pg_prewarm pg_repack \
     pg_stat_monitor pg_tle pgaudit pgmq pgroonga pgtap plpgsql_check postgis postgres_fdw rum \
     tablefunc timescaledb tsm_system_rows wrappers";
 /// More extensions that only cause a warning. Dumps create these even if the app does not use them.

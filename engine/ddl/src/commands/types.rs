@@ -60,13 +60,14 @@ impl DefinitionReader {
         let is_array = element.len() < written.len();
         let parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(element);
         let printed = parser.and_then(|mut it| it.parse_data_type()).map(|it| type_text(&it));
+        let is_replaceable = SqlType::from_replaceable_name(&key.name).is_some();
         let element = match printed {
             // The types of extensions are recognized in any schema.
             Ok(_) if key.name == "tsvector" => ElementType::BuiltIn(key.name),
             Ok(_) if key.name == "citext" => ElementType::BuiltIn(key.name),
-            // An app can have its own `hstore`, which stored definitions name with its schema.
+            // Stored definitions name an app's own `hstore` or `ltree` with its schema.
             Ok(_)
-                if key.name == "hstore"
+                if is_replaceable
                     && !(self.model.has_type(&key)
                         || self.has_table(&key)
                         || (self.is_loading() && element.contains('.'))) =>
@@ -88,9 +89,7 @@ impl DefinitionReader {
                 let rounded = format!("{short}({digits})");
                 ElementType::BuiltIn(if digits == 6 { long.to_owned() } else { rounded })
             }
-            Ok(printed)
-                if key.name != "hstore" && !printed.contains('.') && is_built_in(&printed) =>
-            {
+            Ok(printed) if !is_replaceable && !printed.contains('.') && is_built_in(&printed) => {
                 ElementType::BuiltIn(printed)
             }
             _ if !is_field

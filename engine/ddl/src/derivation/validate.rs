@@ -68,26 +68,30 @@ pub(crate) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlR
     check_foreign_keys(model, table)
 }
 
-/// Whether a column, attribute or domain has the type `hstore` of the extension.
-fn stores_hstore(model: &DefinitionModel) -> bool {
+/// Whether a column, attribute or domain has the built-in type `wanted`.
+fn stores_type(model: &DefinitionModel, wanted: &str) -> bool {
     let fields = model.composite_types.values().flatten().map(|field| &field.1);
     let columns = model.tables.values().flat_map(|it| &it.columns).map(|it| &it.column_type);
     let mut types = fields.chain(columns).chain(model.domains.values().map(|it| &it.base));
-    types.any(|it| matches!(&it.element, ElementType::BuiltIn(name) if name == "hstore"))
+    types.any(|it| matches!(&it.element, ElementType::BuiltIn(name) if name == wanted))
 }
 
-/// Refuses an object that hides the type `hstore` from its columns, which name it without a schema.
-pub(crate) fn refuse_hidden_hstore(model: &DefinitionModel) -> SqlResult<()> {
-    let is_hidden = ["public", EXTENSIONS_SCHEMA].into_iter().any(|schema| {
-        let key = FullName::new(schema, "hstore");
-        model.has_type(&key)
-            || model.tables.contains_key(&key)
-            || model.views.contains_key(&key)
-            || model.is_native(&key)
-    });
-    if is_hidden && stores_hstore(model) {
-        let what = "using the extension hstore together with a type or relation of that name";
-        return Err(refuse(what, "Rename the type or relation."));
+/// Refuses an object that hides the type of an extension from its columns, which name it without a
+/// schema.
+pub(crate) fn refuse_hidden_types(model: &DefinitionModel) -> SqlResult<()> {
+    for name in ["hstore", "lquery", "ltree"] {
+        let is_hidden = ["public", EXTENSIONS_SCHEMA].into_iter().any(|schema| {
+            let key = FullName::new(schema, name);
+            model.has_type(&key)
+                || model.tables.contains_key(&key)
+                || model.views.contains_key(&key)
+                || model.is_native(&key)
+        });
+        if is_hidden && stores_type(model, name) {
+            let what =
+                format!("using the type {name} together with a type or relation of that name");
+            return Err(refuse(&what, "Rename the type or relation."));
+        }
     }
     Ok(())
 }

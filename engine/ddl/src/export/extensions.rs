@@ -14,13 +14,14 @@ use crate::rendering::{quote_name, render_type};
 
 /// Each extension, with the space-separated names that show its use. A name that ends in `_` is a
 /// prefix, and `exclude` stands for an exclusion constraint.
-const EXTENSIONS: [(&str, &str); 15] = [
+const EXTENSIONS: [(&str, &str); 16] = [
     ("pgcrypto", "crypt digest gen_random_bytes gen_salt hmac pgp_sym_"),
     ("uuid-ossp", "uuid_generate_ uuid_nil uuid_ns_"),
     ("btree_gist", "exclude"),
     ("citext", "citext"),
     ("fuzzystrmatch", "levenshtein"),
     ("hstore", "hstore hstore_"),
+    ("ltree", "lquery ltree ltree2text text2ltree"),
     ("moddatetime", "moddatetime"),
     ("pg_cron", "cron"),
     ("pg_hashids", "id_encode"),

@@ -9,6 +9,7 @@ pub(crate) const BUILT_IN_EXTENSIONS: &[&str] = &[
     "citext",
     "fuzzystrmatch",
     "hstore",
+    "ltree",
     "moddatetime",
     "pg_cron",
     "pg_hashids",

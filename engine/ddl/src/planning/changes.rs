@@ -25,7 +25,7 @@ use crate::derivation::records::{describe_definitions, describe_native};
 use crate::derivation::row_constraints::list_triggered;
 use crate::derivation::service_policies::{render_bucket_function, render_channel_function};
 use crate::derivation::validate::{
-    bind_expressions, check_storage, refuse_hidden_hstore, run_probe,
+    bind_expressions, check_storage, refuse_hidden_types, run_probe,
 };
 use crate::derivation::{CatalogDerivation, is_local_change};
 use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
@@ -286,7 +286,7 @@ fn describe_wanted(
     for (_, table) in checked.iter().filter(|(_, it)| is_affected(reader.revalidates_all, it)) {
         check_storage(&reader.model, table).map_err(attribute(table.origin))?;
     }
-    refuse_hidden_hstore(&reader.model)?;
+    refuse_hidden_types(&reader.model)?;
     for (key, table) in checked {
         check_key_targets(&reader.model, key, table).map_err(attribute(table.origin))?;
     }

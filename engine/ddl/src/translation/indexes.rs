@@ -298,6 +298,12 @@ fn reject_unordered_fields(
         let text = format!("`{}` requires a different kind of index", field.name);
         return Some(IndexOutcome::Unsupported(text, advice));
     }
+    if index.method == "gist"
+        && let Some(field) = columns.clone().find(|field| field.name_plain_type() == "ltree")
+    {
+        let text = format!("`{}` is not indexed: gist has no equivalent", field.name);
+        return Some(IndexOutcome::Unsupported(text, "create a B-tree index to find equal paths"));
+    }
     let field =
         columns.find(|field| field.kind == ColumnKind::Json || has_unordered_type(field))?;
     Some(IndexOutcome::Unsupported(

@@ -25,6 +25,7 @@ mod hashids;
 mod hstore;
 pub(crate) mod http;
 mod json;
+mod ltree;
 mod networks;
 mod numbers;
 mod partition_hashes;
@@ -438,6 +439,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         json::build::register,
         json::path::register,
         json::read::register,
+        ltree::register,
         numbers::math::register,
         networks::register,
         aggregates::ordered_sets::register,
@@ -495,10 +497,11 @@ pub(crate) fn is_operator(symbol: &str) -> bool {
     matches!(symbol, "=" | "<>" | "<" | "<=" | ">" | ">=") || !find_overloads(symbol).is_empty()
 }
 
-/// Whether the extension `hstore` has a function called `name`.
-pub(crate) fn is_hstore_function(name: &str) -> bool {
+/// Whether the extension `hstore` or `ltree` has a function called `name`. Apps could define these
+/// names before they were built in.
+pub(crate) fn is_replaceable_function(name: &str) -> bool {
     const NAMES: &str = "akeys avals defined delete each exist hstore hstore_to_json \
-        hstore_to_jsonb skeys slice svals";
+        hstore_to_jsonb index lca ltree2text nlevel skeys slice subltree subpath svals text2ltree";
     NAMES.split(' ').any(|known| known == name)
 }
 

@@ -224,12 +224,12 @@ impl SqlCatalog {
         }
         let (schema, name) = function.name();
         // Built-in functions such as `auth.uid` are reserved. In `public` and `jobs`, a project can
-        // reuse a built-in name. Those of `hstore` are free, because apps can already use them.
+        // reuse a built-in name. Those of `hstore` and `ltree` are free in every schema.
         if schema == "pg_catalog"
             || syntax.name.schema.is_some()
                 && is_built_in_call(&syntax.name)
                 && !matches!(schema, "public" | "jobs")
-                && !builtins::is_hstore_function(name)
+                && !builtins::is_replaceable_function(name)
         {
             let mut error = error!(
                 crate::base::sqlstate::DUPLICATE_FUNCTION,

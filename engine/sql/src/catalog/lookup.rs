@@ -264,8 +264,10 @@ impl SqlCatalog {
                     return Ok(SqlType::Row(table.row_type.clone()));
                 }
                 // The extension can be installed in any schema.
-                if named.is_none() && name.name == "hstore" {
-                    return Ok(SqlType::HSTORE);
+                if named.is_none()
+                    && let Some(built_in) = SqlType::from_replaceable_name(&name.name)
+                {
+                    return Ok(built_in);
                 }
                 if named.is_none() && can_be_built_in(name) && is_absent_type(&name.name) {
                     return Err(report_absent(&format!("the type {name}"), "Use text or jsonb."));

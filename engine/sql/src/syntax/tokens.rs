@@ -591,7 +591,8 @@ impl<'a> TokenCursor<'a> {
         }
         let name = QualifiedName::from_parts(parts)?;
         // An app's own type of this name takes precedence, so only the catalog can resolve it.
-        if matches!(name.name.as_str(), "hstore" | "_hstore") && modifiers.is_empty() {
+        let element_name = name.name.strip_prefix('_').unwrap_or(&name.name);
+        if SqlType::from_replaceable_name(element_name).is_some() && modifiers.is_empty() {
             return Ok(TypeSyntax::Named(name, position));
         }
         // The extension types `vector` and `citext` can be in any schema.

@@ -10,6 +10,7 @@ pub(crate) mod dimensions;
 mod hashing;
 pub(crate) mod hstore;
 pub(crate) mod json;
+pub(crate) mod ltree;
 mod meter;
 pub(crate) mod number;
 pub(crate) mod object_ids;

@@ -62,6 +62,10 @@ pub enum StructuredType {
     JsonPath,
     /// `hstore`.
     Hstore,
+    /// `ltree`.
+    LabelPath,
+    /// `lquery`.
+    LabelPattern,
     /// `int4range`.
     Int4Range,
     /// `int8range`.
@@ -87,7 +91,7 @@ pub struct StructuredValue {
     pub(crate) text_query: Option<Box<TextQueryValue>>,
 }
 
-const TYPE_NAMES: [(&str, StructuredType); 30] = [
+const TYPE_NAMES: [(&str, StructuredType); 32] = [
     ("bit", StructuredType::Bits(1)),
     ("bit varying", StructuredType::VaryingBits),
     ("varbit", StructuredType::VaryingBits),
@@ -103,6 +107,8 @@ const TYPE_NAMES: [(&str, StructuredType); 30] = [
     ("point", StructuredType::Point),
     ("jsonpath", StructuredType::JsonPath),
     ("hstore", StructuredType::Hstore),
+    ("ltree", StructuredType::LabelPath),
+    ("lquery", StructuredType::LabelPattern),
     ("oid", StructuredType::ObjectId),
     ("regclass", StructuredType::ObjectName(ObjectClass::Relation)),
     ("regtype", StructuredType::ObjectName(ObjectClass::Type)),
@@ -170,6 +176,8 @@ impl StructuredType {
             }
             Self::JsonPath => return super::json::path::JsonPath::parse_value(text),
             Self::Hstore => return super::hstore::parse_hstore(text),
+            Self::LabelPath => return super::ltree::parse_path(text),
+            Self::LabelPattern => return super::ltree::parse_pattern_value(text),
             Self::ObjectId => return parse_object_id(text),
             range => return ValueRange::parse(trimmed, range)?.into_value(range),
         };

@@ -398,6 +398,9 @@ impl SqlValue {
                 if *target == SqlType::VARYING_BITS {
                     charge(text.len() * super::structured::BIT_EXPANSION)?;
                 }
+                if *target == SqlType::LQUERY {
+                    charge(text.len() * super::ltree::PATTERN_EXPANSION)?;
+                }
                 if *target == SqlType::HSTORE {
                     charge(text.len() * super::hstore::PAIR_EXPANSION)?;
                 }

@@ -231,6 +231,11 @@ impl SqlType {
         })
     }
 
+    /// The type of an extension that has this name, unless an app defines its own type with it.
+    pub fn from_replaceable_name(name: &str) -> Option<Self> {
+        if matches!(name, "hstore" | "lquery" | "ltree") { Self::from_name(name) } else { None }
+    }
+
     /// The type of arrays of this type.
     #[must_use]
     pub fn to_array(&self) -> Self {

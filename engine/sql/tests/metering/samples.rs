@@ -83,6 +83,12 @@ pub(crate) fn list_samples(sql_type: &SqlType) -> Vec<SqlValue> {
             vec![String::new(), pairs.join(",")]
         }
         SqlType::Structured(StructuredType::VaryingBits) => vec![String::new(), "10".repeat(ITEMS)],
+        SqlType::Structured(StructuredType::LabelPath) => {
+            vec![String::new(), "a.".repeat(ITEMS / 2) + "b", "a.".repeat(ITEMS) + "a"]
+        }
+        SqlType::Structured(StructuredType::LabelPattern) => {
+            vec!["*".to_owned(), "*.a.".repeat(ITEMS) + "b", "a_b%@|".repeat(ITEMS) + "c{1,}"]
+        }
         SqlType::Vector(_) => vec!["[0]".to_owned(), repeat_item("[", "1e38", "]")],
         _ => SCALARS.split('|').map(str::to_owned).collect(),
     };

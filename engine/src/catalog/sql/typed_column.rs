@@ -208,7 +208,8 @@ impl<'t> TypedColumn<'t> {
                     | StructuredType::Inet
                     | StructuredType::Cidr
                     | StructuredType::MacAddress
-                    | StructuredType::MacAddress8,
+                    | StructuredType::MacAddress8
+                    | StructuredType::LabelPath,
                 ) => SqlValue::parse(&value.to_string(), self.column_type).ok()?.to_string().into(),
                 _ => return None,
             },

@@ -211,6 +211,8 @@ fn name_level_12_type(used: &SqlType) -> Option<&'static str> {
         SqlType::Row(row) => row.fields().iter().find_map(|(_, field)| name_level_12_type(field)),
         SqlType::Structured(StructuredType::VaryingBits) => Some("The type bit varying"),
         SqlType::Structured(StructuredType::MacAddress8) => Some("The type macaddr8"),
+        SqlType::Structured(StructuredType::LabelPath) => Some("The type ltree"),
+        SqlType::Structured(StructuredType::LabelPattern) => Some("The type lquery"),
         SqlType::RoundedTime { .. } => Some("The precision of a time or an interval"),
         _ => None,
     }

@@ -111,7 +111,9 @@ impl TypedComparison {
             expression.evaluate(&SqlValue::array(Vec::new()), SqlLimits::READING.steps_max)?;
         }
         let mut pattern = None;
-        if matches!(&*comparison.operator, "~" | "~*") {
+        // The pattern for an `ltree` is an `lquery`, and not a regular expression.
+        let is_path = column_type == SqlType::Structured(StructuredType::LabelPath);
+        if !is_path && matches!(&*comparison.operator, "~" | "~*") {
             let ignores_case = comparison.operator == "~*" || column_type == SqlType::Citext;
             if let TranslatedRegex::Exact(exact) =
                 translate_regex(&comparison.literal, ignores_case)?

@@ -115,7 +115,10 @@ impl<'t> StoredField<'t> {
             // Equal values of these types have one text form in a column.
             (_, SqlValue::Structured(_)) => match self.column_type {
                 SqlType::Structured(
-                    StructuredType::Char(Some(_)) | StructuredType::Inet | StructuredType::Cidr,
+                    StructuredType::Char(Some(_))
+                    | StructuredType::Inet
+                    | StructuredType::Cidr
+                    | StructuredType::LabelPath,
                 ) => {
                     let stored = SqlValue::parse(&value.to_string(), self.column_type).ok()?;
                     Some(Value::String(stored.to_string()))
@@ -284,7 +287,7 @@ pub fn is_indexable(column_type: &SqlType) -> bool {
         }
         Structured(kind) => {
             use StructuredType::*;
-            matches!(kind, Char(_) | Inet | Cidr | MacAddress | MacAddress8)
+            matches!(kind, Char(_) | Inet | Cidr | MacAddress | MacAddress8 | LabelPath)
         }
         other => !matches!(other, Interval | Json | Jsonb | Vector(_) | Row(_) | Record),
     }

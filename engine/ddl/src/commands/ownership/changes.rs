@@ -20,12 +20,13 @@ use crate::rendering::RoutineHead;
 use crate::syntax::triggers::TriggerParts;
 
 /// The extensions that a login role can create, because they only add types and pure functions.
-const TRUSTED_EXTENSIONS: [&str; 12] = [
+const TRUSTED_EXTENSIONS: [&str; 13] = [
     "btree_gin",
     "btree_gist",
     "citext",
     "fuzzystrmatch",
     "hstore",
+    "ltree",
     "moddatetime",
     "pg_trgm",
     "pgcrypto",

@@ -146,9 +146,10 @@ impl NameQualifier<'_> {
         if self.cursor.eat(".") {
             return self.cursor.read_name().map(drop);
         }
-        // An app's own `hstore` takes precedence over that of the extension.
-        let is_built_in =
-            class == NameClass::Type && name != "hstore" && SqlType::from_name(&name).is_some();
+        // An app's own `hstore` or `ltree` takes precedence over that of the extension.
+        let is_built_in = class == NameClass::Type
+            && SqlType::from_replaceable_name(&name).is_none()
+            && SqlType::from_name(&name).is_some();
         if !is_built_in && let Some(key) = self.find_object(class, &name) {
             self.insert_schema(offset, &key);
         }

@@ -43,6 +43,8 @@ pub(crate) fn find_provider(name: &str) -> Option<&'static str> {
         "gin_trgm_ops" | "gist_trgm_ops" | "similarity" | "word_similarity" => "pg_trgm",
         "akeys" | "avals" | "defined" | "delete" | "each" | "exist" | "hstore_to_json"
         | "hstore_to_jsonb" | "skeys" | "slice" | "svals" => "hstore",
+        "gist_ltree_ops" | "index" | "lca" | "lquery" | "ltree2text" | "nlevel" | "subltree"
+        | "subpath" | "text2ltree" => "ltree",
         "id_encode" => "pg_hashids",
         "json_matches_schema" | "jsonb_matches_schema" => "pg_jsonschema",
         "levenshtein" => "fuzzystrmatch",

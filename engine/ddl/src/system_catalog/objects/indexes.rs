@@ -190,6 +190,7 @@ impl CatalogSnapshot {
             Some(entry) if entry.kind == "e" => "enum",
             Some(entry) if entry.kind == "r" => "range",
             Some(entry) if entry.key.name == "inet" && index.method == "gist" => "gist_inet",
+            Some(entry) if entry.key.name == "ltree" && index.method == "gist" => "gist_ltree",
             Some(entry) if entry.key.name != "varchar" => entry.key.name.as_str(),
             // `varchar` has no default class of its own. An expression is assumed to be text.
             _ => "text",

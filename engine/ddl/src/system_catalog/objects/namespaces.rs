@@ -169,7 +169,9 @@ impl CatalogSnapshot {
         names.extend(DEFAULT_EXTENSIONS);
         names.extend(self.model.has_queues().then_some(QUEUE_EXTENSION));
         for name in EXTENSION_TYPES {
-            names.extend(self.has_extension_type(name).then_some(name));
+            if self.has_extension_type(name) {
+                names.extend(super::extensions::find_provider(name));
+            }
         }
         names
     }

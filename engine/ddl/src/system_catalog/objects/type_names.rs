@@ -93,7 +93,9 @@ impl CatalogSnapshot {
             _ if EXTENSION_TYPES.contains(&name.as_str()) => {
                 let own = match &schema {
                     Some(schema) => types.find(schema, &name),
-                    None if name == "hstore" => types.search(&name, path),
+                    None if SqlType::from_replaceable_name(&name).is_some() => {
+                        types.search(&name, path)
+                    }
                     None => None,
                 };
                 own.or_else(|| types.find(EXTENSIONS_SCHEMA, &name))

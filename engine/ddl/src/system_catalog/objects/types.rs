@@ -14,8 +14,9 @@ use crate::syntax::names::truncate_name;
 use crate::system_catalog::declarations::{Oid, PG_CATALOG};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
-/// The types that have the name of their extension. SQL can name them in any schema.
-pub(super) const EXTENSION_TYPES: [&str; 3] = ["citext", "hstore", "vector"];
+/// The types of extensions, which SQL can name in any schema. Each has the name of its extension,
+/// except that `lquery` belongs to `ltree`.
+pub(super) const EXTENSION_TYPES: [&str; 5] = ["citext", "hstore", "lquery", "ltree", "vector"];
 pub(super) const DEFAULT_COLLATION_OID: Oid = 100;
 pub(super) const C_COLLATION_OID: Oid = 950;
 
@@ -146,6 +147,10 @@ impl CatalogSnapshot {
                     }
                 } else if name == "hstore" {
                     TypeEntry::new(oid, key, "hstore_in")
+                } else if name == "lquery" {
+                    TypeEntry::new(oid, key, "lquery_in")
+                } else if name == "ltree" {
+                    TypeEntry::new(oid, key, "ltree_in")
                 } else {
                     TypeEntry::new(oid, key, "vector_in")
                 });
@@ -196,6 +201,7 @@ impl CatalogSnapshot {
         let mut columns = self.model.tables.values().flat_map(|table| &table.columns);
         let mut inputs = self.compiled.functions().flat_map(|function| function.inputs());
         self.model.extensions.contains(name)
+            || (name == "lquery" && self.has_extension_type("ltree"))
             || columns.any(|column| {
                 let element = &self.model.resolve_type(&column.column_type).element;
                 matches!(element, ElementType::BuiltIn(used) if used.starts_with(name))

@@ -110,6 +110,9 @@ impl QueryBinder<'_> {
             {
                 common = Some(SqlType::VARYING_BITS)
             }
+            ("||", _) if types.contains(&&SqlType::LTREE) && types.iter().any(is_string) => {
+                common = Some(SqlType::LTREE)
+            }
             // In `text @@ text`, the right side is plain words.
             ("@@", [_, _]) if types.iter().all(is_string) && *types[0] != SqlType::Dynamic => {
                 let words = operands.split_off(1);

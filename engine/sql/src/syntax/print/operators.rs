@@ -49,9 +49,11 @@ impl DefinitionPrinter<'_> {
             let parameters = overload.inputs.iter().map(|it| it.field_type.clone()).collect();
             matches.push(OverloadMatch { overload, parameters });
         }
-        // Otherwise `hstore` would make the `jsonb` operators ambiguous for a literal.
-        if types.iter().all(|it| it.base().key.name != "hstore") {
-            matches.retain(|it| it.parameters.iter().all(|own| own.key.name != "hstore"));
+        // Otherwise these types would make the `jsonb` operators ambiguous for a literal.
+        for extension in ["hstore", "ltree"] {
+            if types.iter().all(|it| it.base().key.name != extension) {
+                matches.retain(|it| it.parameters.iter().all(|own| own.key.name != extension));
+            }
         }
         self.spend(matches.len())?;
         // An operator first assumes that a literal has the type of the other operand.

@@ -92,7 +92,7 @@ impl ResolvedType {
     /// The built-in type with this name in `pg_type`, where `_int4` is an array of `int4`.
     pub(super) fn named(name: &str) -> Self {
         let element = name.trim_start_matches('_');
-        let schema = if matches!(element, "citext" | "hstore" | "vector") {
+        let schema = if matches!(element, "citext" | "hstore" | "lquery" | "ltree" | "vector") {
             "extensions"
         } else {
             "pg_catalog"

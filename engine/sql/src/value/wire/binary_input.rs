@@ -95,7 +95,7 @@ impl<'b> BinaryInput<'b, '_> {
         })
     }
 
-    /// Reads a `jsonb` or `jsonpath`, which is a version byte followed by the text.
+    /// Reads a `jsonb`, `jsonpath`, `ltree` or `lquery`: a version byte followed by the text.
     fn read_json_text(&mut self) -> SqlResult<&'b str> {
         if self.reader.read_u8()? != JSON_VERSION {
             return Err(report_invalid_format());
@@ -168,7 +168,9 @@ impl<'b> BinaryInput<'b, '_> {
                 (self.charge)(map.measure().0)?;
                 return Ok(map);
             }
-            StructuredType::JsonPath => self.read_json_text()?.to_owned(),
+            StructuredType::JsonPath | StructuredType::LabelPath | StructuredType::LabelPattern => {
+                self.read_json_text()?.to_owned()
+            }
             StructuredType::Int4Range
             | StructuredType::Int8Range
             | StructuredType::NumericRange

@@ -139,7 +139,7 @@ impl ValueEncoder<'_> {
             StructuredType::TextVector => write_text_vector(&content.text, output),
             StructuredType::TextQuery => write_text_query(&value.text_query().query, output),
             StructuredType::Hstore => write_hstore(value, output),
-            StructuredType::JsonPath => {
+            StructuredType::JsonPath | StructuredType::LabelPath | StructuredType::LabelPattern => {
                 output.push(JSON_VERSION);
                 append_text(value, output);
             }

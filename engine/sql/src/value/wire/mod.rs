@@ -30,7 +30,7 @@ use crate::value::{BaseType, DeclaredType, SessionZone, SqlMeter, SqlType, SqlVa
 
 /// The days from 1970 to 2000, where the binary formats of dates and timestamps start.
 const EPOCH_DAYS: i64 = 10_957;
-/// The first byte of a binary `jsonb` or `jsonpath`.
+/// The first byte of a binary `jsonb`, `jsonpath`, `ltree` or `lquery`.
 const JSON_VERSION: u8 = 1;
 const IPV4_FAMILY: u8 = 2;
 const IPV6_FAMILY: u8 = 3;

@@ -296,6 +296,7 @@ impl SqlDefinitions {
             | "decimal" | "real" | "double" | "float" | "float4" | "float8" => "number",
             "text" | "varchar" | "character" | "bytea" | "uuid" | "date" | "time" | "timestamp"
             | "timestamptz" | "interval" | "citext" | "bpchar" => "string",
+            "timetz" | "macaddr8" | "ltree" | "lquery" => "string",
             "json" | "jsonb" | "dynamic" => "Json",
             // Tables store an array; a function returns the text form. Both are valid input.
             "vector" => "(string | number[])",

@@ -72,6 +72,21 @@ impl RecordWindow {
     }
 }
 
+/// Like [`CompiledIndex::check_level`], for a stored row. `reader` must read the fields that
+/// `index` uses.
+pub(crate) fn check_row_level(
+    index: &CompiledIndex,
+    reader: &mut BodyReader,
+    body: BodyView<'_>,
+    feature_level: u32,
+) -> Result<Result<(), IndexingError>, Error> {
+    if feature_level >= aerodb_proto::FEATURE_LEVEL_12 {
+        return Ok(Ok(()));
+    }
+    let members = reader.read_view(body).map_err(|e| Error::malformed("a document", e))?;
+    Ok(index.check_level(members, feature_level))
+}
+
 /// Collects the [records](crate::storage::state::entry_run) of one index.
 pub(crate) struct EntrySorter {
     sorter: ExternalSorter,

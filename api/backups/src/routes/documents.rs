@@ -111,6 +111,9 @@ fn prepare_documents(state: &ApiState, body: &[u8]) -> Result<Vec<proto::BackupD
             let path = format!("/documents/{index}/document{}", error.path);
             prepare::Error { path, index: Some(index), ..error }
         })?;
+        // An older leader would store the document without checking its ID.
+        prepare::check_key_level(&saved.id, state.feature_level())
+            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
         let pending = entry
             .pending
             .into_iter()

@@ -62,6 +62,7 @@ pub(crate) fn choose_sqlstate(problem: &Problem) -> SqlState {
         (Code::CollectionReferenced, _) => sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
         (Code::Conflict, _) => sqlstate::SERIALIZATION_FAILURE,
         (Code::QueryTooExpensive, _) => sqlstate::QUERY_CANCELED,
+        (Code::IndexEntryTooLarge, _) => sqlstate::PROGRAM_LIMIT_EXCEEDED,
         (_, 400) => sqlstate::INVALID_OBJECT_DEFINITION,
         (_, 401 | 403) => sqlstate::INSUFFICIENT_PRIVILEGE,
         (_, 413) => sqlstate::PROGRAM_LIMIT_EXCEEDED,

@@ -2,6 +2,7 @@
 //! revision.
 
 use aerodb_engine::Limits;
+use aerodb_engine::prepare::check_key_level;
 use aerodb_proto as proto;
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -20,7 +21,7 @@ use aerodb_api_core::request::described::IdempotencyParam;
 use aerodb_api_core::request::negotiate::require_json;
 use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::Problem;
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::{DocumentShape, ProblemResponses};
 use aerodb_api_http::response::{ReadRevision, serialized};
 
@@ -133,7 +134,10 @@ pub(super) async fn transact(
         .then(|| Limits { keeps_verbatim: true, ..state.limits().with_any_nested_names() });
     let limits = migrating.as_ref().unwrap_or(state.limits());
     let transaction = state.prepare_transaction(&body.bytes, limits)?;
-    for proto::Operation { collection, preconditions, .. } in &transaction.operations {
+    for proto::Operation { collection, id, preconditions, .. } in &transaction.operations {
+        // An older leader would store a migrated row without checking its ID.
+        check_key_level(id, state.feature_level())
+            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
         check_revision_tests(
             &state,
             &caller,

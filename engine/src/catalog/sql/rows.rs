@@ -14,7 +14,7 @@ use super::tables::{ID_FIELD, MappedTable, TableKind};
 use super::{CONVERTED_COLUMN, service_views};
 use crate::base::limits::Limits;
 use crate::document::ids::join_key;
-use crate::document::input::{self, check_id, check_key};
+use crate::document::input::{self, ROW_KEY_BYTES_MAX, check_id, check_key};
 use crate::document::json::{self, Value};
 use crate::document::sql_values::{
     ColumnFidelity, StoredForm, from_sql_json, is_short_decimal, read_value_within, store_value,
@@ -235,6 +235,15 @@ impl MappedTable {
             ref key => join_key(&key.iter().map(|at| values[*at].to_string()).collect::<Vec<_>>()),
         };
         let is_typed = self.kind == TableKind::Collection && !self.table.definition.is_schemaless;
+        if is_typed && id.len() > ROW_KEY_BYTES_MAX {
+            let message = format!(
+                "key size {} exceeds the maximum of {ROW_KEY_BYTES_MAX} bytes for index \"{}\"",
+                id.len(),
+                self.primary_key_name()
+            );
+            // PostgreSQL accepts a longer key if it compresses well.
+            return Err(SqlError::oversized_value(message).restricted());
+        }
         let checked = if is_typed { check_key(&id) } else { check_id(&id) };
         checked.map_err(|error| {
             let table = &self.table.definition.name;

@@ -4,6 +4,7 @@ use aerodb_proto::Collection;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlState};
 
+use crate::base::levels::UPGRADE_UNFINISHED;
 use crate::catalog::sql::to_refusal;
 use crate::decide::base::error::DecideError;
 use crate::decide::base::refusal;
@@ -26,7 +27,10 @@ pub(super) fn refuse_unindexable(
 ) -> DecideError {
     let name = &index.definition.name;
     let detail = format!("could not build index {name:?}: {error} (row {id:?})");
-    refusal("index_entry_too_large", detail).into()
+    match error {
+        IndexingError::NeedsUpgrade(_) => refusal(UPGRADE_UNFINISHED, detail).into(),
+        _ => refusal("index_entry_too_large", detail).into(),
+    }
 }
 
 pub(super) fn refuse_duplicate(

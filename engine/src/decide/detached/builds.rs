@@ -210,7 +210,8 @@ fn has_large_entries(
     for (id, row) in rows.filter(|(id, _)| !overlay.is_staged(table, id)) {
         check_cancelled(overlay)?;
         // Validation reports a row that cannot be indexed.
-        for entries in indexes.iter().filter_map(|index| compute_entries(index, id, row).ok()) {
+        for index in indexes {
+            let entries = compute_entries(overlay, index, id, row).unwrap_or_default();
             bytes += entries.keys().map(|values| values.len() + id.len()).sum::<usize>();
         }
         if bytes > bytes_max {
@@ -274,7 +275,7 @@ fn validate_rows_in_memory(
         {
             return Err(refuse_dangling(overlay, table, index, &reason));
         }
-        for values in compute_entries(index, id, row)?.keys() {
+        for values in compute_entries(overlay, index, id, row)?.keys() {
             // `claims` is false for a key that is exempt from uniqueness because it has a null.
             if index.definition.unique
                 && index.claims(values)
@@ -289,12 +290,16 @@ fn validate_rows_in_memory(
 }
 
 fn compute_entries(
+    overlay: &Overlay,
     index: &CompiledIndex,
     id: &str,
     row: &DocumentRecord,
 ) -> Result<IndexEntries, DecideError> {
     let members = parse_members(row, &index.members)?;
-    let entries = index.check_comparable(&members).and_then(|()| index.entries(&members));
+    let entries = index
+        .check_comparable(&members)
+        .and_then(|()| index.check_level(&members, overlay.feature_level()))
+        .and_then(|()| index.entries(&members));
     entries.map_err(|error| refuse_unindexable(index, id, &error))
 }
 
@@ -351,7 +356,7 @@ fn stage_row_entries(
     row: &DocumentRecord,
 ) -> Result<Vec<Bytes>, DecideError> {
     check_cancelled(overlay)?;
-    let entries = compute_entries(index, id, row)?;
+    let entries = compute_entries(overlay, index, id, row)?;
     if index.definition.unique {
         for values in entries.keys().filter(|values| index.claims(values)) {
             // Record the row as the owner of this unique value. The key omits the row ID.

@@ -21,7 +21,9 @@ use crate::decide::definitions::indexes::SortedReferenceCheck;
 use crate::decide::overlay::{BatchSummary, Overlay};
 use crate::document::body::BodyReader;
 use crate::document::index::CompiledIndex;
-use crate::query::entry_sorter::{EntrySorter, SORT_MEMORY_BYTES, SortError, SortedEntries};
+use crate::query::entry_sorter::{
+    EntrySorter, SORT_MEMORY_BYTES, SortError, SortedEntries, check_row_level,
+};
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
 use crate::storage::state::entry_run::RunEntries;
@@ -69,7 +71,11 @@ fn sort_entries(
     let mut sorter = EntrySorter::new(space);
     let mut reader = BodyReader::new(index.members.clone());
     visit_rows(&mut |id: &str, row: &DocumentRecord| -> Result<(), DecideError> {
-        match sorter.add_row(index, &mut reader, id.as_bytes(), row.body.view()) {
+        // A replaced version gets its entries at any level, because the commit removes them.
+        let allowed =
+            check_row_level(index, &mut reader, row.body.view(), overlay.feature_level())?;
+        let added = sorter.add_row(index, &mut reader, id.as_bytes(), row.body.view());
+        match added.map(|indexed| indexed.and(allowed)) {
             // An unindexable stored version is no error if the transaction has replaced it.
             Ok(Err(error)) if !overlay.is_changed(table.id, id) => {
                 Err(refuse_unindexable(index, id, &error))

@@ -70,6 +70,43 @@ fn nothing_but_a_raise_is_decided_below_the_lowest_supported_level() {
     assert!(leader.submit(&create).changed);
 }
 
+#[test]
+fn long_index_entries_and_keys_need_level_12() {
+    let mut leader = TestLeader::at_level(11);
+    leader.submit(&crate::testing::create_index("c", r#"{"name":"by_url","fields":["url"]}"#));
+    leader.build(10);
+    let long_entry = put("c", "a", &format!(r#"{{"url":"{}"}}"#, "x".repeat(2_700)));
+    let limits = Limits::default().with_any_nested_names();
+    let document = crate::prepare::put(&"k".repeat(2_700), b"{}", &limits).unwrap();
+    let long_key = command(Op::Put(proto::PutDocument {
+        collection: "c".into(),
+        document: Some(document),
+        ..Default::default()
+    }));
+    for write in [&long_entry, &long_key] {
+        assert!(show(&leader.decide(write)).starts_with("upgrade_unfinished"));
+    }
+    leader.submit(&raise(12));
+    for write in [&long_entry, &long_key] {
+        assert!(leader.submit(write).changed);
+    }
+    let view = leader.node.view();
+    assert_eq!(view.index_problems(&view.collection("c").unwrap()).unwrap(), [""; 0]);
+}
+
+#[test]
+fn building_long_index_entries_needs_level_12() {
+    for (level, expected) in [(11, proto::IndexState::Failed), (12, proto::IndexState::Ready)] {
+        let mut leader = TestLeader::at_level(level);
+        leader.submit(&put("c", "a", &format!(r#"{{"url":"{}"}}"#, "x".repeat(2_700))));
+        leader.submit(&crate::testing::create_index("c", r#"{"name":"by_url","fields":["url"]}"#));
+        leader.build(10);
+        let view = leader.node.view();
+        let collection = view.collection("c").unwrap();
+        assert_eq!(collection.indexes[0].state(), expected);
+    }
+}
+
 /// After a clock that was an hour ahead is corrected, document times follow it and keys expire on
 /// time.
 #[test]

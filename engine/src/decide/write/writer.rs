@@ -11,6 +11,7 @@ use proto::{DocumentRef, Effect, NewDocument, Precondition, Refusal, outcome};
 use super::numbers::IdOrigin;
 use super::target::TargetCollection;
 use super::{audit, references};
+use crate::base::levels::UPGRADE_UNFINISHED;
 use crate::base::limits::Limits;
 use crate::base::work::WorkMeter;
 use crate::catalog::credential::{AccessOperation, Principal};
@@ -27,7 +28,7 @@ use crate::document::body;
 use crate::document::body::estimate_parse_units;
 use crate::document::json::{SpliceResult, Value};
 use crate::document::matcher::FilterMatcher;
-use crate::prepare::fields_of;
+use crate::prepare::{check_key_level, fields_of};
 use crate::storage::state::record::DocumentRecord;
 
 impl From<CommitStamp> for (u64, u64) {
@@ -410,6 +411,9 @@ impl OverlayWriter<'_> {
             // A node's own command, such as a batch of a restore, cannot be split by a caller: the
             // budget applies to each of its documents.
             self.meter.reset();
+        }
+        if let Err(detail) = check_key_level(id, self.overlay.feature_level()) {
+            return Err(refusal(UPGRADE_UNFINISHED, detail).into());
         }
         self.allow_work_for(self.overlay.staged_count());
         if let Some(fields) = unvalidated_fields {

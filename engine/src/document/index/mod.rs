@@ -60,6 +60,7 @@ use aerodb_proto as proto;
 use bytes::Bytes;
 use proto::KeyForm;
 
+use crate::base::levels;
 use crate::document::date_time::{InCollection, comparable, is_among};
 use crate::document::filter::Filter;
 use crate::document::json::{self, FieldPath, JsonType, MemberNames, PathMatch, Value};
@@ -74,12 +75,15 @@ pub const INDEX_FIELDS_MAX: usize = 8;
 // from the old document, so every version must compute the same entries.
 /// The maximum number of entries of one document in an index.
 pub const INDEX_ENTRIES_MAX: usize = 1_000;
-/// The maximum size of an entry's values.
-pub const INDEX_ENTRY_BYTES_MAX: usize = 1_024;
+/// The maximum size of an array or object in an entry, and of all values below feature level 12.
+const SHORT_ENTRY_BYTES_MAX: usize = 1_024;
+/// The maximum size of an entry's values. PostgreSQL's B-tree holds 2,704 bytes. This limit only
+/// refuses documents, so a new feature level can raise it.
+pub const INDEX_ENTRY_BYTES_MAX: usize = 4_096;
 /// The same limit for scalars in a non-unique index with functions. A sort key can be many times as
 /// long as its string.
 const FUNCTION_ENTRY_BYTES_MAX: usize = 32 << 10;
-/// Multiplies both size limits for the sort keys of whole strings, so that a string still fits when
+/// Multiplies the size limits for the sort keys of whole strings, so that a string still fits when
 /// an index with the keys of prefixes is rebuilt.
 const WHOLE_COLLATION_FACTOR: usize = 4;
 
@@ -144,9 +148,12 @@ pub(crate) enum IndexingError {
     TooLarge(String),
     #[error(
         "unique index {0:?} cannot index an object, a nested array, or an array of nulls larger \
-         than {INDEX_ENTRY_BYTES_MAX} bytes"
+         than {SHORT_ENTRY_BYTES_MAX} bytes"
     )]
     NotComparable(String),
+    /// Has the detail of a [`levels::UPGRADE_UNFINISHED`] refusal.
+    #[error("{0}")]
+    NeedsUpgrade(String),
 }
 
 impl CompiledIndex {
@@ -271,7 +278,7 @@ impl CompiledIndex {
                 entries.insert(single_entry, role);
                 Ok(entries)
             }
-            None => self.list_all_entries(document),
+            None => self.list_all_entries(document, INDEX_ENTRY_BYTES_MAX),
         }
     }
 
@@ -299,19 +306,48 @@ impl CompiledIndex {
                 self.compact_values(entry, 1);
                 Ok(vec![Bytes::copy_from_slice(entry)])
             }
-            None => self.list_all_entries(document).map(to_log_format),
+            None => self.list_all_entries(document, INDEX_ENTRY_BYTES_MAX).map(to_log_format),
         }
     }
 
-    /// The entries of a document that matches the filter of the index.
-    fn list_all_entries(&self, document: &Value) -> Result<IndexEntries, IndexingError> {
+    /// Refuses a document whose entries are too long for a cluster at `feature_level`. An older
+    /// leader would take it for unindexable, and so would never remove those entries.
+    pub(crate) fn check_level(
+        &self,
+        document: &Value,
+        feature_level: u32,
+    ) -> Result<(), IndexingError> {
+        if feature_level >= proto::FEATURE_LEVEL_12
+            || self.search.is_some()
+            || self.encode_single_entry(document, &mut Vec::new()).is_some()
+            || self.list_all_entries(document, SHORT_ENTRY_BYTES_MAX).is_ok()
+        {
+            return Ok(());
+        }
+        // An upgrade changes nothing if the filter excludes the document, or no level accepts it.
+        if self.entries(document).unwrap_or_default().is_empty() {
+            return Ok(());
+        }
+        let name = &self.definition.name;
+        let what = format!("An entry of more than {SHORT_ENTRY_BYTES_MAX} bytes in index {name:?}");
+        levels::check(feature_level, proto::FEATURE_LEVEL_12, &what)
+            .map_err(IndexingError::NeedsUpgrade)
+    }
+
+    /// The entries of a document that matches the filter of the index. `entry_bytes_max` decides
+    /// only whether it is refused, and never changes an entry.
+    fn list_all_entries(
+        &self,
+        document: &Value,
+        entry_bytes_max: usize,
+    ) -> Result<IndexEntries, IndexingError> {
         let mut entries = IndexEntries::new();
         entries.extend(self.build_expiry_entry(document).map(|values| (values, EntryRole::Member)));
         let (mut sort_key, mut sortable) = (Vec::new(), true);
         // Build the cross product of the fields' values, one field at a time.
         let mut combinations: Vec<Vec<u8>> = vec![Vec::new()];
         for field in &self.fields {
-            let Some((values, sort_value)) = field.encode_values(document) else {
+            let Some((values, sort_value)) = field.encode_values(document, entry_bytes_max) else {
                 return Err(IndexingError::TooLarge(self.definition.name.clone()));
             };
             sortable &= sort_value.is_some();
@@ -323,7 +359,7 @@ impl CompiledIndex {
                 values.iter().map(|value| [&before[..], value].concat()).collect::<Vec<_>>()
             };
             combinations = combinations.iter().flat_map(append_values).collect();
-            let bytes_max = self.scale_size_limit(INDEX_ENTRY_BYTES_MAX);
+            let bytes_max = self.scale_size_limit(entry_bytes_max);
             if combinations.iter().any(|values| values.len() > bytes_max) {
                 return Err(IndexingError::TooLarge(self.definition.name.clone()));
             }
@@ -412,7 +448,8 @@ impl CompiledIndex {
         }
         let has_functions = self.fields.iter().any(|field| !field.functions.is_empty());
         let is_extended = has_functions && !self.definition.unique;
-        let bytes_max = if is_extended { FUNCTION_ENTRY_BYTES_MAX } else { INDEX_ENTRY_BYTES_MAX };
+        // A longer entry needs the general path, which replaces a long object by null.
+        let bytes_max = if is_extended { FUNCTION_ENTRY_BYTES_MAX } else { SHORT_ENTRY_BYTES_MAX };
         (values.len() - begin <= self.scale_size_limit(bytes_max)).then_some(role)
     }
 
@@ -439,7 +476,7 @@ impl CompiledIndex {
         let mut is_long = |value: &Value| {
             encoded.clear();
             encode::encode(value, &mut encoded);
-            encoded.len() > INDEX_ENTRY_BYTES_MAX
+            encoded.len() > SHORT_ENTRY_BYTES_MAX
         };
         let mut found = false;
         for field in &self.fields {
@@ -564,17 +601,21 @@ impl IndexedField {
 
     /// The encoded values of the document in this field, and the one that it is sorted by, if there
     /// is one. `None` if a value is too long.
-    fn encode_values(&self, document: &Value) -> Option<FieldValues> {
+    fn encode_values(&self, document: &Value, entry_bytes_max: usize) -> Option<FieldValues> {
         let factor = if self.collates_whole_strings { WHOLE_COLLATION_FACTOR } else { 1 };
-        let encoded = |value: &Value| {
+        let encode_within = |value: &Value, bytes_max: usize| {
             let mut out = Vec::new();
             self.encode_plain(value, &mut out);
-            Some(out).filter(|out| out.len() <= INDEX_ENTRY_BYTES_MAX * factor)
+            Some(out).filter(|out| out.len() <= bytes_max * factor)
         };
         if self.is_sql_path() {
-            let key = encoded(&self.read_sql_path(document))?;
+            let key = encode_within(&self.read_sql_path(document), entry_bytes_max)?;
             return Some((vec![key.clone()], Some(key)));
         }
+        let encoded = |value: &Value| match value.kind() {
+            JsonType::Array | JsonType::Object => encode_within(value, SHORT_ENTRY_BYTES_MAX),
+            _ => encode_within(value, entry_bytes_max),
+        };
         let (mut values, mut too_long) = (Vec::new(), false);
         self.path.any(document, &mut |value| {
             for value in std::iter::once(value).chain(value.as_array().into_iter().flatten()) {
@@ -683,7 +724,7 @@ mod tests {
                 let index = index(fields, "");
                 let mut only = Vec::new();
                 if let Some(role) = index.encode_single_entry(&document, &mut only) {
-                    prop_assert_eq!(index.list_all_entries(&document), Ok(IndexEntries::from([(only, role)])));
+                    prop_assert_eq!(index.list_all_entries(&document, INDEX_ENTRY_BYTES_MAX), Ok(IndexEntries::from([(only, role)])));
                 }
                 let to_log_format = index.entries(&document).map(|all| all.iter().map(|(values, role)| role.entry(values)).collect());
                 prop_assert_eq!(index.new_entries(&document, &mut b"left".to_vec()), to_log_format);
@@ -807,6 +848,31 @@ mod tests {
         let long = format!(r#"{{"a":[{}{}]}}"#, many.join(","), r#","x""#.repeat(400));
         let entries = one.entries(&value(&long)).unwrap();
         assert!(entries.len() == 42 && entries.values().any(|role| *role == EntryRole::Unsortable));
+    }
+
+    #[test]
+    fn only_long_entries_need_feature_level_12() {
+        let needs_upgrade = |index: &CompiledIndex, length: usize| {
+            let document = value(&format!(r#"{{"a":"{}"}}"#, "x".repeat(length)));
+            assert_eq!(index.check_level(&document, 12), Ok(()));
+            index.check_level(&document, 11).is_err()
+        };
+        let plain = index(&[("a", false)], "");
+        // The encoding of a string adds three bytes.
+        for (length, expected) in [(1_021, false), (1_022, true), (4_093, true), (4_094, false)] {
+            assert_eq!(needs_upgrade(&plain, length), expected, "{length}");
+        }
+        assert!(!needs_upgrade(&index(&[("a", false)], r#"{"b":1}"#), 2_000));
+    }
+
+    /// Stored entries depend on the size at which an object becomes null.
+    #[test]
+    fn long_object_is_indexed_as_null_at_every_level() {
+        let plain = index(&[("a", false)], "");
+        let document = value(&format!(r#"{{"a":{{"b":"{}"}}}}"#, "x".repeat(2_000)));
+        let expected = IndexEntries::from([(vec![encode::NULL], EntryRole::Unsortable)]);
+        assert_eq!(plain.entries(&document), Ok(expected));
+        assert_eq!(plain.check_level(&document, 11), Ok(()));
     }
 
     #[test]

@@ -8,7 +8,7 @@
 use aerodb_proto::KeyForm;
 
 use super::{
-    CompiledIndex, EntryRole, INDEX_ENTRY_BYTES_MAX, INDEX_FIELDS_MAX, IndexedField, compact,
+    CompiledIndex, EntryRole, INDEX_FIELDS_MAX, IndexedField, SHORT_ENTRY_BYTES_MAX, compact,
     encode,
 };
 use crate::document::ids::format_integer_id;
@@ -19,9 +19,9 @@ use crate::storage::state::row_cell::RowCell;
 
 /// An upper bound on how much shorter the compact encoding of one value is than the plain one.
 const SAVED_BYTES_MAX: usize = 32;
-/// The maximum size of an entry on this path. The size limit of entries applies to their plain
-/// encoding, which is certain to fit if the compact one has at most this size.
-const TYPED_ENTRY_BYTES_MAX: usize = INDEX_ENTRY_BYTES_MAX - INDEX_FIELDS_MAX * SAVED_BYTES_MAX;
+/// The maximum size of an entry on this path. The size limits of entries apply to their plain
+/// encoding, which fits at every feature level if the compact one has at most this size.
+const TYPED_ENTRY_BYTES_MAX: usize = SHORT_ENTRY_BYTES_MAX - INDEX_FIELDS_MAX * SAVED_BYTES_MAX;
 
 /// The value of an indexed column. Timestamps are in microseconds since 1970.
 pub(crate) enum TypedKey<'v> {

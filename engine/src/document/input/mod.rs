@@ -25,8 +25,11 @@ pub(crate) const SYSTEM_FIELDS: [&str; 6] =
     ["_revision", "_created_at", "_updated_at", RELEVANCE, DISTANCE, EXCERPTS];
 /// The maximum length of an ID.
 pub(crate) const ID_BYTES_MAX: usize = 128;
-/// The length of a SQL table's text key, which is the ID of its row.
-pub(crate) const ROW_KEY_BYTES_MAX: usize = 1_024;
+/// The length of a SQL table's text key, which is the ID of its row. It is below the size of an
+/// index entry, so that a foreign key can reference every row.
+pub(crate) const ROW_KEY_BYTES_MAX: usize = 3_072;
+/// The same limit below feature level 12.
+const SHORT_ROW_KEY_BYTES_MAX: usize = 1_024;
 /// The maximum length of a collection name.
 pub(crate) const NAME_BYTES_MAX: usize = 64;
 
@@ -384,6 +387,18 @@ pub(crate) fn check_key(id: &str) -> Result<(), Error> {
         return Ok(());
     };
     Err(Error::new(InputErrorKind::Malformed, "invalid_id", "/id", problem))
+}
+
+/// Checks that all nodes of a cluster at `feature_level` accept a row with this ID.
+///
+/// # Errors
+/// The detail of an `upgrade_unfinished` refusal.
+pub fn check_key_level(id: &str, feature_level: u32) -> Result<(), String> {
+    if id.len() <= SHORT_ROW_KEY_BYTES_MAX {
+        return Ok(());
+    }
+    let what = format!("A primary key of more than {SHORT_ROW_KEY_BYTES_MAX} bytes");
+    crate::base::levels::check(feature_level, aerodb_proto::FEATURE_LEVEL_12, &what)
 }
 
 /// Checks an id: 1 to 128 bytes, no control characters, not `.` or `..`, not beginning with `_`.

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use self::packed::EntryBuffers;
 pub(in crate::decide) use self::packed::{bound_entry_bytes, read_unique_value};
 use super::Overlay;
+use crate::base::levels::UPGRADE_UNFINISHED;
 use crate::decide::base::error::DecideError;
 use crate::decide::base::refusal;
 use crate::decide::write::references;
@@ -146,6 +147,11 @@ pub(in crate::decide) fn compute_changes(
         }
         let base = if has_base_entries { base_fields } else { None };
         let now = now_fields;
+        if let Some(now) = now {
+            index
+                .check_level(now, overlay.feature_level())
+                .map_err(|indexing_error| refuse_unindexable(&indexing_error))?;
+        }
         let entry = &mut field_reader.buffers.scratch;
         // Fast path for an insert: there is nothing to compare, and no unique value to claim.
         if let (None, Some(now), false) = (base, now, index.definition.unique) {
@@ -295,6 +301,7 @@ fn refuse_unindexable(indexing_error: &IndexingError) -> Refusal {
                 vec![Violation { path, keyword: "format".into(), message, reason: None }];
             Refusal { violations, ..refusal("schema_violation", detail) }
         }
+        IndexingError::NeedsUpgrade(_) => refusal(UPGRADE_UNFINISHED, detail),
         _ => refusal("index_entry_too_large", detail),
     }
 }

@@ -233,7 +233,7 @@ fn start_with_text_column(value: &str) -> TestLeader {
 fn an_invalid_row_fails_the_build_unless_it_is_deleted_first() {
     let reference = relate("c", r#"[{"field":"r","collection":"c"}]"#);
     let index = create_index("c", r#"{"name":"by_r","fields":["r"]}"#);
-    for (definition, value) in [(reference, "missing".to_owned()), (index, "long".repeat(500))] {
+    for (definition, value) in [(reference, "missing".to_owned()), (index, "long".repeat(2_000))] {
         for expected in [IndexState::Failed, IndexState::Ready] {
             let mut leader = start_with_text_column(&value);
             leader.submit(&definition);

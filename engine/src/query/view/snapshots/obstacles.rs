@@ -261,9 +261,11 @@ impl ObstacleSearch<'_> {
         }
         for index in view.catalog.indexes(collection).iter().filter(|index| index.is_kept()) {
             let fields = read_indexed_fields(index, body)?;
-            if let Err(error) =
-                index.check_comparable(&fields).and_then(|()| index.entries(&fields))
-            {
+            let entries = index
+                .check_comparable(&fields)
+                .and_then(|()| index.check_level(&fields, view.feature_level()))
+                .and_then(|()| index.entries(&fields));
+            if let Err(error) = entries {
                 self.record_obstacle(
                     name,
                     id,

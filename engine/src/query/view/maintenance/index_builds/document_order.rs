@@ -52,6 +52,7 @@ impl StateView {
                 // `unfit` says why the document cannot be indexed, and is empty if it can.
                 let (entries, unfit) = match index
                     .check_comparable(read)
+                    .and_then(|()| index.check_level(read, self.feature_level()))
                     .and_then(|()| index.new_entries(read, &mut entry))
                 {
                     Ok(entries) => (entries, String::new()),

@@ -21,7 +21,9 @@ use crate::document::body::BodyReader;
 use crate::document::index::CompiledIndex;
 use crate::document::query_error::QueryError;
 use crate::planted;
-use crate::query::entry_sorter::{EntrySorter, SORT_MEMORY_BYTES, SortError, SortedEntries};
+use crate::query::entry_sorter::{
+    EntrySorter, SORT_MEMORY_BYTES, SortError, SortedEntries, check_row_level,
+};
 use crate::query::view::StateView;
 use crate::storage::error::Error;
 use crate::storage::state::entry_run::RunEntries;
@@ -79,7 +81,12 @@ impl TableScan {
             }
             let is_lost = planted!("build-loses-a-document") && self.row_count == 1;
             if row.revision < index.definition.created_revision && !is_lost {
-                match self.sorter.add_row(index, &mut reader, row.id, row.body) {
+                let allowed = check_row_level(index, &mut reader, row.body, view.feature_level())?;
+                let added = match allowed {
+                    Ok(()) => self.sorter.add_row(index, &mut reader, row.id, row.body),
+                    Err(unfit) => Ok(Err(unfit)),
+                };
+                match added {
                     Ok(Ok(())) => {}
                     Ok(Err(unfit)) => {
                         return Ok(ScanStop::Unindexable(IndexableDocument {

@@ -337,24 +337,29 @@ impl Catalog {
         !self.referrers.is_empty()
     }
 
-    /// Updates `referrers` with the foreign keys that `collection` defines. Those of a dropped
-    /// collection are removed, because they are no longer enforced.
-    fn update_referrers(&mut self, collection: u32, is_dropped: bool) {
-        for referrers in self.referrers.values_mut() {
+    /// Removes the foreign keys that `collection` defines from `referrers`. Its indexes must still
+    /// be those with which they were added.
+    fn remove_referrers(&mut self, collection: u32) {
+        let Some(indexes) = self.indexes.get(&collection) else { return };
+        for reference in indexes.all.iter().filter_map(|index| index.reference()) {
+            let Some(referrers) = self.referrers.get_mut(&reference.collection_id) else {
+                continue;
+            };
             referrers.retain(|(referrer, _)| *referrer != collection);
-        }
-        let indexes = self.indexes.get(&collection).filter(|_| !is_dropped);
-        for index in indexes.iter().flat_map(|indexes| indexes.all.iter()) {
-            if let Some(reference) = index.reference() {
-                self.referrers
-                    .entry(reference.collection_id)
-                    .or_default()
-                    .push((collection, index.clone()));
+            if referrers.is_empty() {
+                self.referrers.remove(&reference.collection_id);
             }
         }
-        self.referrers.retain(|_, referrers| !referrers.is_empty());
-        // Sort deterministically, because this determines the order of a command's effects.
-        for referrers in self.referrers.values_mut() {
+    }
+
+    /// Adds the foreign keys that `collection` defines to `referrers`.
+    fn add_referrers(&mut self, collection: u32) {
+        let Some(indexes) = self.indexes.get(&collection) else { return };
+        for index in indexes.all.iter() {
+            let Some(reference) = index.reference() else { continue };
+            let referrers = self.referrers.entry(reference.collection_id).or_default();
+            referrers.push((collection, index.clone()));
+            // Sort deterministically, because this determines the order of a command's effects.
             referrers.sort_by_key(|(referrer, index)| (*referrer, index.definition.id));
         }
     }
@@ -416,15 +421,7 @@ impl Catalog {
         };
         let all: Arc<[Arc<CompiledIndex>]> =
             collection.indexes.iter().map(compile).collect::<Result<_, _>>()?;
-        let references = |indexes: &[Arc<CompiledIndex>]| {
-            let references = indexes.iter().filter(|index| index.reference().is_some());
-            references.map(Arc::as_ptr).collect::<Vec<_>>()
-        };
-        let former = self.get(&collection.name);
-        let has_same_references = former.is_some_and(|former| {
-            (former.id, &former.past) == (collection.id, &collection.past)
-                && references(known) == references(&all)
-        });
+        self.remove_referrers(collection.id);
         match all.is_empty() {
             true => drop(self.indexes.remove(&collection.id)),
             false => {
@@ -433,6 +430,11 @@ impl Catalog {
                 self.indexes
                     .insert(collection.id, CollectionIndexes { all, members: Arc::new(members) });
             }
+        }
+        // The foreign keys of a dropped collection are not enforced, except while it is being
+        // restored, so that their targets are not deleted meanwhile.
+        if collection.dropped().is_none() || collection.restore().is_some() {
+            self.add_referrers(collection.id);
         }
         match SchemaVersions::from_collection(&collection, self.schemas.get(&collection.id)) {
             Some(schemas) => drop(self.schemas.insert(collection.id, schemas)),
@@ -469,13 +471,6 @@ impl Catalog {
         } else {
             self.column_changes.insert(collection.id, changes);
         }
-        // `update_referrers` scans the references of all collections, so avoid it if possible.
-        if !has_same_references {
-            // Enforce a dropped collection's foreign keys again while it is being restored, so that
-            // their targets are not deleted meanwhile.
-            let is_dropped = collection.dropped().is_some() && collection.restore().is_none();
-            self.update_referrers(collection.id, is_dropped);
-        }
         let collection = Arc::new(collection);
         let entry = Arc::new(CatalogEntry {
             collection: collection.clone(),
@@ -500,13 +495,13 @@ impl Catalog {
         if let Some(entry) = self.collections.remove(name) {
             let collection = &entry.collection;
             self.by_id.remove(&collection.id);
+            self.remove_referrers(collection.id);
             self.indexes.remove(&collection.id);
             self.schemas.remove(&collection.id);
             self.policies.remove(&collection.id);
             self.defaults.remove(&collection.id);
             self.marks.remove_restores(collection.id);
             self.column_changes.remove(&collection.id);
-            self.update_referrers(collection.id, true);
             self.sql = self.sql.create_successor();
             self.awaits_access_conversion.take();
         }

@@ -125,7 +125,7 @@ pub(crate) fn read_inputs(
 ) -> Result<MigrationInputs, Problem> {
     let mut populated = BTreeSet::new();
     for collection in view.collections() {
-        if view.stats(&collection)?.documents > 0 {
+        if view.has_documents(&collection)? {
             populated.insert(collection.name.clone());
         }
     }

@@ -16,8 +16,8 @@ use super::sequence_options::{
 use super::tables::USE_COLLECTION_API;
 use crate::model::grants::{GrantObject, GrantSet, SEQUENCE_PRIVILEGES};
 use crate::model::{
-    AnnotationKind, ElementType, ModelSequence, ObjectName, ObjectPart, ValueSource,
-    report_duplicate_relation, report_missing_relation,
+    AnnotationKind, ElementType, ModelCheck, ModelColumn, ModelSequence, ObjectName, ObjectPart,
+    ValueSource, report_duplicate_relation, report_missing_relation,
 };
 use crate::rendering::render_type;
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
@@ -348,16 +348,35 @@ impl DefinitionReader {
 
     /// Drops the sequences of a table, or of one of its columns.
     pub(crate) fn drop_owned_sequences(&mut self, table: &FullName, column: Option<&str>) {
-        let count_before = self.model.sequences.len();
-        self.model.sequences.retain(|_, sequence| {
-            let owner = sequence.owner.as_ref();
-            !owner.is_some_and(|(owning_table, owning_column)| {
+        let mut dropped = Vec::new();
+        self.model.sequences.retain(|key, sequence| {
+            let is_owned = sequence.owner.as_ref().is_some_and(|(owning_table, owning_column)| {
                 owning_table == table && column.is_none_or(|name| name == owning_column)
-            })
+            });
+            if is_owned {
+                dropped.push(key.clone());
+            }
+            !is_owned
         });
-        if self.model.sequences.len() < count_before {
-            self.revalidates_all = true;
-        }
+        self.revalidates_all |= dropped.iter().any(|key| self.may_use_sequence(key));
+    }
+
+    /// Whether a column draws from the sequence `key`, or an expression of a table or a domain
+    /// contains its name.
+    fn may_use_sequence(&self, key: &FullName) -> bool {
+        let name = key.name.to_lowercase();
+        let has_name = |expression: &String| expression.to_lowercase().contains(&name);
+        let is_in_checks = |checks: &[ModelCheck]| checks.iter().any(|it| has_name(&it.expression));
+        let is_in_column = |column: &ModelColumn| match &column.source {
+            ValueSource::Default(expression) | ValueSource::Generated(expression) => {
+                has_name(expression)
+            }
+            source => source.sequence() == Some(key),
+        };
+        let mut tables = self.model.tables.values();
+        let mut domains = self.model.domains.values();
+        tables.any(|table| table.columns.iter().any(is_in_column) || is_in_checks(&table.checks))
+            || domains.any(|it| it.default.iter().any(has_name) || is_in_checks(&it.checks))
     }
 
     /// Removes the defaults that use the dropped sequence `key`, and returns their descriptions.

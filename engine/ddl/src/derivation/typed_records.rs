@@ -3,6 +3,8 @@
 //! - `declaration`: the definitions in structured form, so that loading them parses no DDL.
 //! - `identities`: the OIDs and comments of objects.
 
+use std::collections::BTreeMap;
+
 use aerodb_proto::{SqlDefinitions, SqlObjectIdentity, SqlTableSchema};
 use aerodb_sql::plan::logical::TypeRules;
 use aerodb_sql::{FullName, SqlCatalog, SqlResult};
@@ -18,6 +20,8 @@ pub(crate) struct RecordEncoder<'m> {
     identities: CatalogIdentities,
     /// The objects that belong to no table, such as types and functions.
     shared: Vec<ObjectName>,
+    /// The objects of each table whose record is completed.
+    tables: BTreeMap<FullName, Vec<ObjectName>>,
 }
 
 impl<'m> RecordEncoder<'m> {
@@ -29,10 +33,16 @@ impl<'m> RecordEncoder<'m> {
     ) -> Self {
         let shared = model.list_shared_objects(catalog);
         let mut objects = shared.clone();
-        objects.extend(tables.flat_map(|key| model.list_table_objects(key)));
-        Self { model, catalog, identities: model.identify_objects(objects, catalog), shared }
+        let keys: Vec<_> = tables.collect();
+        let groups = model.group_table_objects(keys.iter().copied());
+        // The order decides which of two objects gets an OID to which both hash.
+        objects.extend(keys.iter().flat_map(|key| groups[key].iter().cloned()));
+        let identities = model.identify_objects(objects, catalog);
+        let tables = groups.into_iter().map(|(key, objects)| (key.clone(), objects)).collect();
+        Self { model, catalog, identities, shared, tables }
     }
 
+    /// `key` must be one of the tables that [`Self::new`] was given.
     pub(crate) fn complete_table(
         &self,
         key: &FullName,
@@ -40,7 +50,7 @@ impl<'m> RecordEncoder<'m> {
     ) -> SqlResult<()> {
         let table = self.model.tables.get(key);
         record.declaration = table.map(|table| Box::new(encode_table(self.model, key, table)));
-        record.identities = self.encode_identities(&self.model.list_table_objects(key))?;
+        record.identities = self.encode_identities(&self.tables[key])?;
         Ok(())
     }
 

@@ -3,6 +3,8 @@
 //!
 //! Functions and triggers come from the compiled catalog, because the model has only their source.
 
+use std::collections::BTreeMap;
+
 use aerodb_sql::{FullName, SqlCatalog};
 
 use super::extensions::DEFAULT_EXTENSIONS;
@@ -24,7 +26,7 @@ impl DefinitionModel {
     /// The identities of all objects, including those that the current statements have created.
     pub(crate) fn list_identities(&self, catalog: &SqlCatalog) -> CatalogIdentities {
         let mut objects = self.list_shared_objects(catalog);
-        objects.extend(self.tables.keys().flat_map(|key| self.list_table_objects(key)));
+        objects.extend(self.group_table_objects(self.tables.keys()).into_values().flatten());
         objects.extend(self.list_native_objects());
         self.identify_objects(objects, catalog)
     }
@@ -49,15 +51,29 @@ impl DefinitionModel {
 
     /// A table, with its partitions and the sequences that it owns.
     pub(crate) fn list_table_objects(&self, key: &FullName) -> Vec<ObjectName> {
-        let partitioning = self.tables.get(key).and_then(|table| table.partitioning.as_ref());
-        let mut keys = vec![key];
-        keys.extend(partitioning.into_iter().flat_map(|it| it.bounds.keys()));
+        self.group_table_objects([key].into_iter()).into_values().flatten().collect()
+    }
+
+    /// [`Self::list_table_objects`] for each of `tables`, with one search of the sequences.
+    pub(crate) fn group_table_objects<'k>(
+        &self,
+        tables: impl Iterator<Item = &'k FullName>,
+    ) -> BTreeMap<&'k FullName, Vec<ObjectName>> {
+        let mut groups = BTreeMap::new();
+        for key in tables {
+            let partitioning = self.tables.get(key).and_then(|table| table.partitioning.as_ref());
+            let mut keys = vec![key.clone()];
+            keys.extend(partitioning.into_iter().flat_map(|it| it.bounds.keys().cloned()));
+            groups.insert(key, keys.into_iter().map(ObjectName::Relation).collect::<Vec<_>>());
+        }
         for (name, sequence) in &self.sequences {
-            if sequence.owner.as_ref().is_some_and(|(table, _)| table == key) {
-                keys.push(name);
+            if let Some((table, _)) = &sequence.owner
+                && let Some(objects) = groups.get_mut(table)
+            {
+                objects.push(ObjectName::Relation(name.clone()));
             }
         }
-        keys.into_iter().cloned().map(ObjectName::Relation).collect()
+        groups
     }
 
     /// The objects that belong to no collection. One of Supabase's tables is among them if the app

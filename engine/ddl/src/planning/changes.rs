@@ -276,10 +276,19 @@ fn describe_wanted(
         }
     }
     // Unless it is local, a change of one table can remove what the key of another needs.
-    let checked = if reader.revalidates_all || !is_local_change(&old.model, &model) {
+    let checked = if reader.revalidates_all
+        || model.domains != old.model.domains
+        || model.native_collections != old.model.native_collections
+    {
         model.tables.iter().collect()
-    } else {
+    } else if is_local_change(&old.model, &model) {
         edited
+    } else {
+        let changed = model.tables.list_differences(&old.model.tables, PartialEq::eq);
+        let is_checked = |(key, table): &(&FullName, &ModelTable)| {
+            changed.contains(key) || table.foreign_keys.iter().any(|it| changed.contains(&it.table))
+        };
+        model.tables.iter().filter(is_checked).collect()
     };
     let is_affected =
         |revalidates_all: bool, table: &ModelTable| revalidates_all || table.origin.is_some();

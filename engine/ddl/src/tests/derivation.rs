@@ -226,6 +226,23 @@ fn only_the_names_in_a_function_body_are_inputs_of_a_policy() {
 }
 
 #[test]
+fn dropping_a_serial_table_checks_other_tables_only_if_they_use_its_sequence() {
+    let mut stored = StoredCatalog::default();
+    apply(
+        &mut stored,
+        "create table orders (id serial primary key);
+         create table drafts (id serial primary key);
+         create table labels (name text default 'no. ' || nextval('ORDERS_id_seq'))",
+    );
+    for (table, is_used) in [("drafts", false), ("orders", true)] {
+        let mut reader = StoredState::load(&stored).unwrap().start_reader();
+        reader.model.tables.remove(&FullName::new("public", table));
+        reader.drop_owned_sequences(&FullName::new("public", table), None);
+        assert_eq!(reader.revalidates_all, is_used, "{table}");
+    }
+}
+
+#[test]
 fn a_repeated_plan_derives_nothing_again() {
     let mut stored = StoredCatalog::default();
     apply(&mut stored, INITIAL_SCHEMA);

@@ -12,26 +12,29 @@ pub(crate) const REQUEST_SETTINGS: [&str; 4] =
 /// The functions of the schema `storage` that read one of them.
 const STORAGE_FUNCTIONS: [&str; 3] = ["operation", "allow_only_operation", "allow_any_operation"];
 
-/// Whether any function, trigger, view, domain or table definition may read a request setting.
-pub(super) fn is_request_read<'t>(
-    catalog: &SqlCatalog,
-    definitions: &SqlDefinitions,
-    mut tables: impl Iterator<Item = &'t SqlTableSchema>,
-) -> bool {
-    let is_in_script = |source: &str| reads_request(&CodeFacts::of_script(source));
-    let is_in_expression =
-        |source: &str| !source.is_empty() && reads_request(&CodeFacts::of_expression(source));
+fn is_in_script(source: &str) -> bool {
+    reads_request(&CodeFacts::of_script(source))
+}
+
+fn is_in_expression(source: &str) -> bool {
+    !source.is_empty() && reads_request(&CodeFacts::of_expression(source))
+}
+
+/// Whether any function, trigger, view or domain may read a request setting.
+pub(super) fn is_request_read(catalog: &SqlCatalog, definitions: &SqlDefinitions) -> bool {
     let mut domain_checks = definitions.domains.iter().flat_map(|domain| &domain.checks);
     catalog.functions().any(|function| reads_request(function.facts()))
         || catalog.all_triggers().any(|trigger| is_in_script(trigger.source()))
         || definitions.views.iter().any(|view| is_in_script(&view.query))
         || domain_checks.any(|check| is_in_expression(&check.expression))
         || is_in_script(&definitions.source)
-        || tables.any(|table| {
-            is_in_script(&table.source)
-                || table.columns.iter().any(|column| is_in_expression(&column.expression))
-                || table.checks.iter().any(|check| is_in_expression(&check.expression))
-        })
+}
+
+/// Whether the definition of `table` may read a request setting.
+pub(super) fn is_request_read_by_table(table: &SqlTableSchema) -> bool {
+    is_in_script(&table.source)
+        || table.columns.iter().any(|column| is_in_expression(&column.expression))
+        || table.checks.iter().any(|check| is_in_expression(&check.expression))
 }
 
 /// Whether the analyzed code may read a request setting. Computed setting names (`None`), dynamic

@@ -22,6 +22,7 @@ use aerodb_sql::{
 };
 
 use super::cache::is_same_input;
+use super::request_use::{is_request_read, is_request_read_by_table};
 use super::sequence_limits::{list_owned_bounds, list_standalone_bounds};
 use super::service_views::{SERVICE_VIEWS, describe_view};
 use super::stored_trigger::StoredTrigger;
@@ -167,9 +168,13 @@ impl SqlSchema {
     /// Whether any definition can read an HTTP request setting, such as `request.headers`. Reads
     /// build these settings only then.
     pub fn reads_request(&self) -> bool {
+        let is_read_by = |input: &Arc<Collection>| {
+            let analyze = || input.sql_table.as_deref().is_some_and(is_request_read_by_table);
+            self.table(input.id).is_some_and(|table| *table.reads_request.get_or_init(analyze))
+        };
         *self.reads_request.get_or_init(|| {
-            let tables = self.table_inputs.values().filter_map(|it| it.sql_table.as_deref());
-            super::request_use::is_request_read(&self.catalog, &self.stored, tables)
+            is_request_read(&self.catalog, &self.stored)
+                || self.table_inputs.values().any(is_read_by)
         })
     }
 

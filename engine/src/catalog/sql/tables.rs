@@ -2,7 +2,7 @@
 //! indexes and references are those of the document engine, as opposed to their SQL definitions.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use aerodb_proto::sql_column_declaration::Source;
 use aerodb_proto::{
@@ -114,6 +114,9 @@ pub struct MappedTable<Table = Arc<SqlTable>> {
     pub(crate) column_failure: Option<SqlError>,
     /// The trigger compilation error, if any. If set, the table cannot be written.
     pub(crate) trigger_failure: Option<SqlError>,
+    /// Whether its definition can read a request setting. It is computed at its first use, and
+    /// later catalogs that share the table keep it.
+    pub(super) reads_request: OnceLock<bool>,
 }
 
 impl MappedTable {
@@ -288,6 +291,7 @@ impl TableDraft {
             is_materialized: self.is_materialized,
             column_failure: self.column_failure,
             trigger_failure: self.trigger_failure,
+            reads_request: OnceLock::new(),
         })
     }
 

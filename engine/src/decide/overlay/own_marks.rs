@@ -235,7 +235,9 @@ impl Overlay {
         let mut changed: BTreeSet<u32> = large.iter().copied().collect();
         changed.extend(self.staged.keys().map(|(collection, _)| *collection));
         if let Some(staged) = &self.staged_catalog {
-            let redefined = self.catalog.iter().filter(|it| staged.by_id(it.id) != Some(*it));
+            let redefined = self.catalog.iter().filter(|it| {
+                staged.by_id(it.id).is_none_or(|other| !Arc::ptr_eq(other, it) && other != *it)
+            });
             changed.extend(redefined.map(|it| it.id));
             changed.extend(self.decided_collection_id..self.next_collection_id);
         }

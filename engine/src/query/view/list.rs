@@ -571,6 +571,14 @@ impl StateView {
         Ok((DocumentPage { items, next_cursor, count, revision }, actual))
     }
 
+    /// Whether a collection has any documents.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn has_documents(&self, collection: &Collection) -> Result<bool, QueryError> {
+        Ok(self.counts(collection)?.documents > 0)
+    }
+
     /// Statistics of a collection, maintained with every write.
     ///
     /// # Errors

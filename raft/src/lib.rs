@@ -51,6 +51,7 @@ pub use base::runtime::disk_space::{DiskPurpose, DiskSpace};
 pub use base::runtime::openraft_runtime::seed_this_thread;
 pub use base::runtime::process_stats::{ResourceMonitor, SystemResourceMonitor};
 pub use base::runtime::spawn::{Spawner, TaskSpawner, ThreadSpawner};
+pub use base::runtime::temporary_file::TemporaryFile;
 pub use base::start_error::StartError;
 pub use base::startup_status::StartupStatus;
 pub use base::time::clock::{Clock, SystemClock};

@@ -1,11 +1,8 @@
-//! Temporary files for `COPY` and for sorts. They are unlinked as soon as they are created, so a
-//! crash frees their space. Unlike other I/O errors, an error here does not stop the node, because
-//! they hold no replicated state.
+//! Temporary files for `COPY` and for sorts. Unlike other I/O errors, an error here does not stop
+//! the node, because they hold no replicated state.
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use aerodb_engine::disk_budget::DISK_SPACE_ADVICE;
@@ -14,9 +11,9 @@ use aerodb_engine::sql::interpreter::{SpoolDisk, SpoolFile, SqlError, SqlResult}
 
 use crate::base::runtime::disk_space::{DiskPurpose, DiskSpace};
 use crate::base::runtime::process_stats::ResourceMonitor;
+use crate::base::runtime::temporary_file::TemporaryFile;
 
-/// A file is flushed whenever it has grown by this much. The kernel would otherwise write gigabytes
-/// back at once, and the fsyncs of the Raft log would wait behind them.
+/// A file is flushed whenever it has grown by this much.
 const FLUSH_INTERVAL_BYTES: u64 = 4 << 20;
 
 /// A directory whose temporary files can use the free disk space and a part of the reserve.
@@ -27,7 +24,7 @@ pub struct SpoolDirectory {
 }
 
 struct UnlinkedFile {
-    file: File,
+    file: TemporaryFile,
     directory: SpoolDirectory,
 }
 
@@ -40,18 +37,6 @@ fn report_io_error(error: io::Error) -> SqlError {
             error
         }
         _ => SqlError::new(sqlstate::IO_ERROR, message),
-    }
-}
-
-fn create_unlinked(directory: &Path) -> io::Result<File> {
-    let mut number: u64 = 0;
-    loop {
-        let path = directory.join(format!(".spool-{number}"));
-        match File::options().read(true).write(true).create_new(true).mode(0o600).open(&path) {
-            Ok(file) => return std::fs::remove_file(&path).map(|()| file),
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
-            Err(error) => return Err(error),
-        }
     }
 }
 
@@ -88,7 +73,7 @@ impl SpoolDirectory {
 
 impl SpoolDisk for SpoolDirectory {
     fn create_file(&self) -> SqlResult<Arc<dyn SpoolFile>> {
-        let file = create_unlinked(&self.path).map_err(report_io_error)?;
+        let file = TemporaryFile::create(&self.path).map_err(report_io_error)?;
         Ok(Arc::new(UnlinkedFile { file, directory: self.clone() }))
     }
 }
@@ -96,16 +81,16 @@ impl SpoolDisk for SpoolDirectory {
 impl SpoolFile for UnlinkedFile {
     fn write(&self, offset: u64, bytes: &[u8]) -> SqlResult<()> {
         self.directory.check_space(bytes.len())?;
-        self.file.write_all_at(bytes, offset).map_err(report_io_error)?;
+        self.file.write(offset, bytes).map_err(report_io_error)?;
         // Flush if this write has reached the next multiple of the interval.
         if offset % FLUSH_INTERVAL_BYTES + bytes.len() as u64 >= FLUSH_INTERVAL_BYTES {
-            self.file.sync_data().map_err(report_io_error)?;
+            self.file.flush().map_err(report_io_error)?;
         }
         Ok(())
     }
 
     fn read(&self, offset: u64, buffer: &mut [u8]) -> SqlResult<()> {
-        self.file.read_exact_at(buffer, offset).map_err(report_io_error)
+        self.file.read(offset, buffer).map_err(report_io_error)
     }
 }
 

@@ -1,14 +1,12 @@
 //! Holds a result, or a piece of one, until the client has read it.
 //! A large one goes to a temporary file without a name, which a crash cannot leave behind.
 
-use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
 use aerodb_api_http::panics;
 use aerodb_api_session::quota::{ByteQuota, QuotaLease};
-use aerodb_raft::SpoolDirectory;
+use aerodb_raft::{SpoolDirectory, TemporaryFile};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::value::wire::ByteReader;
 use aerodb_sql::{SqlError, SqlResult};
@@ -41,7 +39,7 @@ pub(crate) struct ResultSpool {
     buffer: Vec<u8>,
     /// The bytes of `buffer` that have been read.
     consumed: usize,
-    file: Option<Arc<File>>,
+    file: Option<Arc<TemporaryFile>>,
     /// The unread part of the file.
     unread: std::ops::Range<usize>,
     largest_message_bytes: usize,
@@ -111,13 +109,11 @@ impl ResultSpool {
         }
         let file = match self.file.take() {
             Some(file) => file,
-            None => Arc::new(tempfile::tempfile_in(&self.directory).map_err(report_io_error)?),
+            None => Arc::new(TemporaryFile::create(&self.directory).map_err(report_io_error)?),
         };
         let write = || {
-            file.write_all_at(&self.buffer, self.unread.end as u64)?;
-            // The file need not be durable. But the kernel would otherwise write gigabytes of
-            // results back at once, and the fsyncs of the Raft log would wait behind them.
-            file.sync_data()
+            file.write(self.unread.end as u64, &self.buffer)?;
+            file.flush()
         };
         // Cursors and writes fill their spools on the connection's task.
         tokio::task::block_in_place(write).map_err(report_io_error)?;
@@ -163,7 +159,7 @@ impl ResultSpool {
         let mut buffer = vec![0; available + count];
         buffer[..available].copy_from_slice(&self.buffer[self.consumed..]);
         let reading = panics::spawn_blocking(move || {
-            file.read_exact_at(&mut buffer[available..], offset).map(|()| buffer)
+            file.read(offset, &mut buffer[available..]).map(|()| buffer)
         });
         self.buffer = reading.await.map_err(report_io_error)?.map_err(report_io_error)?;
         self.consumed = 0;

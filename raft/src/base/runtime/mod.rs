@@ -5,6 +5,7 @@ pub(crate) mod disk_space;
 pub(crate) mod openraft_runtime;
 pub(crate) mod process_stats;
 pub(crate) mod spawn;
+pub(crate) mod temporary_file;
 
 use std::sync::Arc;
 

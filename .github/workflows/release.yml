@@ -34,6 +34,7 @@ jobs:
               apt-get update
               apt-get install -y --no-install-recommends \
                 build-essential ca-certificates curl git python3-venv
+              .github/install-node
               git config --global --add safe.directory /aerodb
               curl -fsSL https://sh.rustup.rs | sh -s -- -y --profile minimal
               source ~/.cargo/env

@@ -42,9 +42,10 @@ jobs:
           docker run --rm --init --privileged --volume /dev:/dev --volume /tmp \
             --volume "$PWD:/aerodb" --volume "$RUNNER_TEMP/released:/released:ro" --workdir /aerodb \
             --env CI=true --env AERODB_ALLOW_SKIP --env AERODB_RELEASED_BIN \
-            --env DEBIAN_FRONTEND=noninteractive rust:1.95-bookworm bash -euo pipefail -c '
+            --env DEBIAN_FRONTEND=noninteractive rust:1.100-bookworm bash -euo pipefail -c '
               git config --global --add safe.directory /aerodb
               apt-get update
               apt-get install -y --no-install-recommends postgresql-15 python3-venv systemd
+              .github/install-node
               curl -fsSL https://get.nexte.st/0.9/linux | tar -xz -C /usr/local/bin
               deploy/test all'

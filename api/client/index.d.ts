@@ -1,7 +1,7 @@
 export interface AnyNodeOptions {
   /** Sends each request; the global `fetch` by default. */
   fetch?: typeof globalThis.fetch
-  /** Opens each WebSocket; the global `WebSocket` by default. Node.js before 22 has none: use `ws`. */
+  /** Opens each WebSocket; the global `WebSocket` by default. */
   WebSocket?: { new (url: string, protocols?: string | string[]): any }
   /**
    * How long one node may take for a request that can be repeated, milliseconds; 10,000 by default.

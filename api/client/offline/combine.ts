@@ -22,7 +22,7 @@ function containsId(value: unknown, ids: Set<string>): boolean {
  * document which one of them references. Empty if no later change writes a document of `rejected`.
  */
 export function findFollowUps<C extends OperationGroup>(rejected: C, later: C[]): C[] {
-  for (let found: C[] = []; ; ) {
+  for (let found: C[] = []; ;) {
     const ids = documentIds([rejected, ...found]);
     const values = found.flatMap(({ operations }) =>
       operations.map((operation) => ('set' in operation ? operation.set : null)),

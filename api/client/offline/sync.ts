@@ -79,7 +79,7 @@ export class Exchange {
    */
   send(until: number, blocked?: string): Promise<void> {
     return this.mutex.runExclusive(async () => {
-      for (let retries = 0; retries < ROUNDS_MAX; ) {
+      for (let retries = 0; retries < ROUNDS_MAX;) {
         const refused = await this.push(until);
         if (!refused && !(await this.hasUnsent(until))) return;
         const isCurrent = await this.pull();
@@ -229,7 +229,7 @@ export class Exchange {
         });
       });
     }
-    for (let comparisons = 0; ; ) {
+    for (let comparisons = 0; ;) {
       const copy = await store.copy();
       const answer = await this.ask({ since: copy.since, access: copy.access });
       const isRestored =
@@ -280,7 +280,7 @@ export class Exchange {
     // Field permissions change documents without changing their revisions.
     const known = hasOtherFields ? versions.map(([id]): Version => [id, 0]) : versions;
     let begun: { since: number; access: string } | undefined;
-    for (let after: string | null = null, isDone = false; !isDone; ) {
+    for (let after: string | null = null, isDone = false; !isDone;) {
       const behind: string | null = after;
       const rest = behind === null ? known : known.filter(([id]) => compareIds(id, behind) > 0);
       const answer = await server.compare({ after, ranges: ranges(rest) });
@@ -301,7 +301,7 @@ export class Exchange {
         removed.push(...own.keys());
       }
       if (!(await take([], removed, answer.revision))) return false;
-      for (let from = 0; from < wanted.length; ) {
+      for (let from = 0; from < wanted.length;) {
         const ids = wanted.slice(from, from + FETCH_DOCUMENTS);
         const { documents, revision, access, more } = await this.ask({ ids });
         if (access !== begun.access) begun.access = UNKNOWN_ACCESS;

@@ -35,7 +35,7 @@ const root = createRootRoute({
   component: Shell,
   // The time that pages show goes along from page to page.
   validateSearch: texts('period'),
-  search: { middlewares: [retainSearchParams(['period'])] },
+  search: { middlewares: [retainSearchParams<{ period?: string }>(['period'])] },
   notFoundComponent: () => <Failure error={new Error('Page not found.')} />,
 });
 

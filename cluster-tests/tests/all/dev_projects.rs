@@ -201,8 +201,6 @@ async fn recipes_build_a_shop_that_compiles_and_enforces_its_rules() {
         "--platform=node",
         "--packages=external",
         "--outfile=recipes.cjs",
-        // Node.js 20 has no WebSocket, which supabase-js requires.
-        "--banner:js=globalThis.WebSocket ??= require('ws');",
     ];
     app.run(&packages.join(".bin/esbuild"), &bundle, &[]);
     let (url, service_key) = (app.format_url(), app.read("aerodb/.data/service-key"));

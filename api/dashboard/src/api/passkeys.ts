@@ -30,7 +30,7 @@ export const hasAuthenticators = (): boolean =>
   !/^[\d.]+$|^\[/.test(location.hostname);
 
 function answer(credential: Credential | null): Json {
-  if (credential instanceof PublicKeyCredential) return credential.toJSON() as Json;
+  if (credential instanceof PublicKeyCredential) return credential.toJSON() as unknown as Json;
   throw new Error('The browser did not return a passkey.');
 }
 

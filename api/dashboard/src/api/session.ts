@@ -33,8 +33,8 @@ let isFactorDue = false;
 /** The token that the present one took the place of. */
 let former: string | null = null;
 let replacing: Promise<void> | undefined;
-/** Unit tests have no storage. */
-const isPage = typeof sessionStorage !== 'undefined';
+/** Unit tests run without a page and its storage. */
+const isPage = typeof document !== 'undefined';
 /** Whether somebody has signed out here, or was never signed in. */
 let hasLeft = !isPage || key() === null;
 let account = isPage ? claimsOf(key()).sub : '';

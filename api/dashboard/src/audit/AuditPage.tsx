@@ -224,7 +224,7 @@ function Verify() {
 /** Goes through the whole log, part by part. */
 async function verify() {
   let entries = 0;
-  for (let after: number | null | undefined; ; ) {
+  for (let after: number | null | undefined; ;) {
     const path = url('/admin/audit/verify', { after: after?.toString() });
     const part = await read<Schemas['AuditVerification']>(path);
     entries += part.entries;

@@ -29,7 +29,7 @@ const oldestOf = (error: unknown): number | undefined =>
 /** The changes after `since` and before `before`: the last of them, and whether there are more. */
 async function between(read: ReadFeed, since: number, before: number): Promise<Event[]> {
   let found: Event[] = [];
-  for (let from = since; ; ) {
+  for (let from = since; ;) {
     const page = await read(from);
     const changes = page.filter(({ type }) => type !== 'bookmark' && type !== 'error');
     found = [...found, ...changes.filter(({ revision }) => revision < before)].slice(-2 * PAGE);

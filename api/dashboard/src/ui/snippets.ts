@@ -36,7 +36,7 @@ export function curl({ method, path, body, headers = {} }: Call, origin: string)
 
 export function javascript({ method, path, body, headers = {} }: Call, origin: string): string {
   const lines = [
-    '// Node 18 or newer: save as query.mjs, then run node query.mjs',
+    '// Save as query.mjs, then run node query.mjs',
     `const response = await fetch(${literal(origin + path)}, {`,
     `  method: ${literal(method)},`,
     '  headers: {',

@@ -11,7 +11,7 @@ function probeIntl() {
   const modes = ["ceil", "floor", "expand", "trunc", "halfCeil", "halfFloor", "halfExpand", "halfTrunc", "halfEven"]
   const numberOptions = [
     { style: "currency", currency: "USD", currencySign: "accounting" },
-    { minimumFractionDigits: 2, roundingIncrement: 5 },
+    { minimumFractionDigits: 2, maximumFractionDigits: 2, roundingIncrement: 5 },
     { minimumFractionDigits: 2, trailingZeroDisplay: "stripIfInteger", signDisplay: undefined },
     { maximumSignificantDigits: 2, maximumFractionDigits: 1, roundingPriority: "lessPrecision" },
     { notation: "scientific" }, { notation: "engineering" }, { notation: "compact" },

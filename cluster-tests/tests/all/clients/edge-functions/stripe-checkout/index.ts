@@ -1,8 +1,8 @@
 // Begins a payment. Node's way of checking a signature is used by older code.
-import Stripe from "https://esm.sh/stripe@17?target=denonext"
+import Stripe from "https://esm.sh/stripe@23?target=denonext"
 
 const services = new URL(Deno.env.get("SERVICES")!)
-const stripe = Stripe(Deno.env.get("STRIPE_API_KEY")!, { protocol: "http", host: services.hostname, port: services.port })
+const stripe = new Stripe(Deno.env.get("STRIPE_API_KEY")!, { protocol: "http", host: services.hostname, port: services.port })
 
 Deno.serve(async (request) => {
   const { price } = await request.json()

@@ -1,5 +1,5 @@
 // Takes the webhooks of Stripe, and asks it for the customer.
-import Stripe from "npm:stripe@^17"
+import Stripe from "npm:stripe@^23"
 
 const services = new URL(Deno.env.get("SERVICES")!)
 const stripe = new Stripe(Deno.env.get("STRIPE_API_KEY")!, {

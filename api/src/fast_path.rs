@@ -52,6 +52,7 @@ impl FastPath {
     }
 
     /// Responds to `request` as its route would, or returns it as `Err` if it needs the router.
+    #[expect(clippy::result_large_err, reason = "a box would cost routed requests an allocation")]
     pub(crate) async fn answer(&self, request: Request) -> Result<Response, Request> {
         let is_get = request.method() == Method::GET;
         if is_get && request.uri().path() == USER {

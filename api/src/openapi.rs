@@ -44,12 +44,15 @@ fn mark_answers(document: &mut OpenApi) {
             for (status, response) in &mut operation.responses.responses {
                 let RefOr::T(response) = response else { continue };
                 for (name, description) in ALWAYS {
-                    response.headers.entry(name.to_owned()).or_insert_with(|| header(description));
+                    response
+                        .headers
+                        .entry(name.to_owned())
+                        .or_insert_with(|| RefOr::T(header(description)));
                 }
                 if status.starts_with('5') {
                     let when =
                         header("Seconds to wait before retrying. Sent with every 503 response");
-                    response.headers.insert("Retry-After".to_owned(), when);
+                    response.headers.insert("Retry-After".to_owned(), RefOr::T(when));
                 }
             }
         }
@@ -61,9 +64,12 @@ fn describe_as_of(operation: &mut Operation) {
     const REVISIONS: [&str; 2] = ["as_of", "Aerodb-As-Of"];
     let types = SchemaType::Array(vec![Type::Integer, Type::String, Type::Null]);
     let schema = Schema::Object(ObjectBuilder::new().schema_type(types).build());
-    let parameters = operation.parameters.iter_mut().flatten();
-    for parameter in parameters.filter(|it| REVISIONS.contains(&it.name.as_str())) {
-        parameter.schema = Some(RefOr::T(schema.clone()));
+    for parameter in operation.parameters.iter_mut().flatten() {
+        if let RefOr::T(parameter) = parameter
+            && REVISIONS.contains(&parameter.name.as_str())
+        {
+            parameter.schema = Some(RefOr::T(schema.clone()));
+        }
     }
 }
 

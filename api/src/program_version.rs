@@ -30,7 +30,7 @@ impl ProgramVersion {
         let parsed = text.split_once('+').and_then(|(number, build)| {
             let (time, commit) = build.split_once('.')?;
             let time = jiff::civil::DateTime::strptime(TIME, time).ok()?;
-            let time = time.to_zoned(jiff::tz::TimeZone::UTC).ok()?.timestamp();
+            let time = time.to_zoned_datetime(jiff::tz::TimeZone::UTC).ok()?.timestamp();
             let build = ProgramBuild { commit: commit.to_owned(), time };
             Some(Self { number: number.to_owned(), build: Some(build) })
         });

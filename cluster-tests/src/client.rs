@@ -12,6 +12,7 @@ use serde_json::Value;
 /// plain HTTP.
 pub fn http() -> reqwest::ClientBuilder {
     // The first choice stays.
+    #[expect(deprecated, reason = "the alternative, aws-lc-rs, compiles for minutes")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     reqwest::Client::builder()
 }

@@ -14,6 +14,9 @@ pub mod v1 {
     tonic::include_proto!("aerodb.v1");
 }
 
+// Cargo.toml has these only to unify their features.
+use {getrandom as _, num_traits as _, rustix as _, zerocopy as _};
+
 pub use released_access::AccessForm;
 pub use v1::*;
 

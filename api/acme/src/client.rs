@@ -235,7 +235,7 @@ mod tests {
         );
         tokio::spawn(async move { axum::serve(listener, routes).await });
 
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        aerodb_api_http::outgoing::install_tls_provider();
         let options = AcmeOptions {
             domains: vec!["db.example".to_owned()],
             email: None,

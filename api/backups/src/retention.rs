@@ -36,7 +36,7 @@ pub(super) fn kept(
     let stays = newest_first.filter(|(number, backup)| {
         let time = i64::try_from(backup.time_ms).unwrap_or(i64::MAX);
         let time = Timestamp::from_millisecond(time).unwrap_or(Timestamp::MAX);
-        let date = time.to_zoned(time_zone.clone()).date();
+        let date = time.to_zoned_datetime(time_zone.clone()).date();
         let week = date.iso_week_date();
         let days = [
             (date.year(), date.day_of_year()),

@@ -1,6 +1,6 @@
 //! The protocol of S3, with requests signed by hand. Real clients are asked in `cluster-tests`.
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
 
 use super::*;

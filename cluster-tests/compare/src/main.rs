@@ -45,6 +45,9 @@ mod throughput;
 mod views;
 mod words;
 
+// Cargo.toml has these only to unify their features.
+use {jepsen as _, simulation as _, sqllogictest as _};
+
 use std::io::Write;
 use std::path::PathBuf;
 

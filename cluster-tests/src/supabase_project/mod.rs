@@ -55,7 +55,7 @@ pub fn credentials(user: u64) -> (String, &'static str) {
 
 /// The content of a file with this name and size.
 pub fn file_content(name: &str, bytes: usize) -> Vec<u8> {
-    name.bytes().chain([b'\n']).cycle().take(bytes).collect()
+    name.bytes().chain(*b"\n").cycle().take(bytes).collect()
 }
 
 #[cfg(test)]

@@ -83,13 +83,13 @@ impl CronSchedule {
         // Just after clocks went forward, skipped times are still due, so use the earlier offset.
         let earlier = self.time_zone.to_offset(after.checked_sub(SHIFT_MAX).ok()?);
         let local = earlier.min(self.time_zone.to_offset(after)).to_datetime(after);
-        let mut wall_clock = local.to_zoned(TimeZone::UTC).ok()?.timestamp();
+        let mut wall_clock = local.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp();
         loop {
             wall_clock = self.next(wall_clock)?;
             let next = wall_clock
-                .to_zoned(TimeZone::UTC)
+                .to_zoned_datetime(TimeZone::UTC)
                 .datetime()
-                .to_zoned(self.time_zone.clone())
+                .to_zoned_datetime(self.time_zone.clone())
                 .ok()?
                 .timestamp();
             // A repeated wall-clock time may already have passed.

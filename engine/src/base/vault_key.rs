@@ -37,7 +37,7 @@ impl VaultKey {
     /// The nonce is an HMAC of the input, as in SIV modes, so the engine needs no randomness. This
     /// reveals only whether two plaintexts of the same context are equal.
     pub(crate) fn encrypt_bytes(&self, context: &str, plaintext: &[u8]) -> Option<Vec<u8>> {
-        let mac = <Hmac<Sha256> as Mac>::new_from_slice(&self.derive_subkey("nonce")).ok()?;
+        let mac = Hmac::<Sha256>::new_from_slice(&self.derive_subkey("nonce")).ok()?;
         let digest = mac.chain_update(Sha256::digest(context)).chain_update(plaintext).finalize();
         let nonce = *digest.into_bytes().first_chunk::<NONCE_BYTES>()?;
         let payload = Payload { msg: plaintext, aad: context.as_bytes() };

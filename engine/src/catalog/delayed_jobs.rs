@@ -164,7 +164,7 @@ pub fn compute_job_id(target: &str, key: &str) -> String {
         .chain_update(target)
         .chain_update(key)
         .finalize();
-    let mut id = format!("{digest:x}");
+    let mut id = hex::encode(digest);
     id.truncate(32);
     id
 }

@@ -32,7 +32,7 @@ impl ThreadBudget {
     /// Reserves up to `wanted` free threads.
     pub(crate) fn take(self: &Arc<Self>, wanted: usize) -> ThreadPermit {
         let left = |free: usize| Some(free - free.min(wanted));
-        let free = self.free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).unwrap_or(0);
+        let free = self.free.try_update(Ordering::Relaxed, Ordering::Relaxed, left).unwrap_or(0);
         ThreadPermit { helpers: self.clone(), threads: free.min(wanted) }
     }
 }

@@ -490,7 +490,7 @@ async fn announce(
         true => first_admin(&config, &key).await,
         false => None,
     };
-    let shown = Some(key).filter(|_| generated && named_here);
+    let shown = (generated && named_here).then_some(key);
     let output = CommandOutput::new(OutputFormat::Table);
     if config.mode == NodeMode::Dev {
         let key = shown.as_deref().or(config.service_key.as_ref().map(Secret::expose));

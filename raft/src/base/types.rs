@@ -22,12 +22,10 @@ pub(crate) type CommittedLeaderId = openraft::vote::leader_id_std::CommittedLead
 pub(crate) type LogId = openraft::LogId<CommittedLeaderId>;
 pub(crate) type Vote = openraft::impls::Vote<openraft::impls::leader_id_std::LeaderId<u64, u64>>;
 pub(crate) type ReplicatedEntry = openraft::alias::EntryOf<TypeConfig>;
-pub(crate) type Payload = openraft::EntryPayload<Proposal, u64, MemberAddresses>;
+pub(crate) type Payload = openraft::EntryPayload<Proposal, Membership>;
 pub(crate) type Membership = openraft::Membership<u64, MemberAddresses>;
-pub(crate) type StoredMembership =
-    openraft::StoredMembership<CommittedLeaderId, u64, MemberAddresses>;
-pub(crate) type SnapshotMeta =
-    openraft::storage::SnapshotMeta<CommittedLeaderId, u64, MemberAddresses>;
+pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Membership>;
+pub(crate) type SnapshotMeta = openraft::storage::SnapshotMeta<CommittedLeaderId, Membership>;
 
 /// The vote on a snapshot that a member asked for. It claims no leadership, so a node whose Raft is
 /// running never installs that snapshot.

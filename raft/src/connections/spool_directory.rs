@@ -97,6 +97,7 @@ impl SpoolFile for UnlinkedFile {
 #[cfg(test)]
 mod tests {
     use aerodb_engine::sql::interpreter::ParameterSpool;
+    use std::path::Path;
 
     use super::*;
     use crate::connections::QueryDisk;

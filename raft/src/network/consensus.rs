@@ -5,7 +5,6 @@ use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{Fatal, RaftError};
-use openraft::raft::{AppendEntriesResponse, StreamAppendError};
 use openraft::storage::RaftStateMachine;
 
 use crate::base::types::{TypeConfig, Vote};
@@ -62,19 +61,7 @@ where
     }
 
     fn append_once(&self, request: Append) -> BoxFuture<'_, Result<AppendResult, RaftStopped>> {
-        Box::pin(async move {
-            let prev = request.prev_log_id;
-            let last = request.entries.last().map(|entry| entry.log_id).or(prev);
-            Ok(match self.append_entries(request).await.map_err(stopped)? {
-                AppendEntriesResponse::Success => Ok(last),
-                AppendEntriesResponse::PartialSuccess(matched) => Ok(matched),
-                // Nothing conflicts with the beginning of the log.
-                AppendEntriesResponse::Conflict => {
-                    prev.map_or(Ok(None), |id| Err(StreamAppendError::Conflict(id)))
-                }
-                AppendEntriesResponse::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote)),
-            })
-        })
+        Box::pin(async move { self.append_entries(request).await.map_err(stopped) })
     }
 
     fn vote(&self, ballot: Ballot) -> BoxFuture<'_, Result<VoteResult, RaftStopped>> {

@@ -3,8 +3,8 @@
 
 use aerodb_proto as proto;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use tonic::Status;
 
@@ -14,7 +14,7 @@ use crate::base::types::{LogId, ReplicatedEntry, TypeConfig, Vote};
 use crate::base::identity::GROUP;
 
 pub(crate) type Append = AppendEntriesRequest<TypeConfig>;
-pub(crate) type AppendResult = StreamAppendResult<TypeConfig>;
+pub(crate) type AppendResult = openraft::raft::AppendResult<TypeConfig>;
 pub(crate) type Ballot = VoteRequest<TypeConfig>;
 pub(crate) type VoteResult = VoteResponse<TypeConfig>;
 pub(crate) type LeaderTransfer = TransferLeaderRequest<TypeConfig>;
@@ -79,8 +79,8 @@ pub(crate) fn appended_to_wire(result: &AppendResult) -> proto::AppendResponse {
     use proto::append_response::Result as Wire;
     let result = match result {
         Ok(matched) => Wire::Matched(proto::Matched { log_id: optional_to_wire(matched.as_ref()) }),
-        Err(StreamAppendError::Conflict(id)) => Wire::Conflict(convert::log_id_proto(id)),
-        Err(StreamAppendError::HigherVote(vote)) => Wire::HigherVote(convert::vote_proto(vote)),
+        Err(AppendError::Conflict { log_id, .. }) => Wire::Conflict(convert::log_id_proto(log_id)),
+        Err(AppendError::HigherVote(vote)) => Wire::HigherVote(convert::vote_proto(vote)),
     };
     proto::AppendResponse { group: GROUP, result: Some(result) }
 }
@@ -89,8 +89,10 @@ pub(crate) fn appended_from_wire(message: &proto::AppendResponse) -> Result<Appe
     use proto::append_response::Result as Wire;
     match &message.result {
         Some(Wire::Matched(matched)) => Ok(Ok(matched.log_id.as_ref().map(convert::log_id))),
-        Some(Wire::Conflict(id)) => Ok(Err(StreamAppendError::Conflict(convert::log_id(id)))),
-        Some(Wire::HigherVote(vote)) => Ok(Err(StreamAppendError::HigherVote(convert::vote(vote)))),
+        Some(Wire::Conflict(id)) => {
+            Ok(Err(AppendError::Conflict { log_id: convert::log_id(id), hint: None }))
+        }
+        Some(Wire::HigherVote(vote)) => Ok(Err(AppendError::HigherVote(convert::vote(vote)))),
         None => Err(Status::invalid_argument(
             "the AppendEntries response type is not supported by this version",
         )),
@@ -102,14 +104,15 @@ pub(crate) fn ballot_to_wire(request: &Ballot, target: proto::Target) -> proto::
         target: Some(target),
         vote: Some(convert::vote_proto(&request.vote)),
         last_log_id: optional_to_wire(request.last_log_id.as_ref()),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
+        transfer_from: request.leadership_transfer_from.as_ref().map(convert::vote_proto),
     }
 }
 
 pub(crate) fn ballot_from_wire(message: &proto::VoteRequest) -> Result<Ballot, Status> {
     let vote = convert::required_vote(message.vote.as_ref())?;
     let mut ballot = Ballot::new(vote, message.last_log_id.as_ref().map(convert::log_id));
-    ballot.leadership_transfer = message.leadership_transfer;
+    ballot.leadership_transfer_from = message.transfer_from.as_ref().map(convert::vote);
     Ok(ballot)
 }
 

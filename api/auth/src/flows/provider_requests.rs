@@ -13,8 +13,7 @@ const TIME_MAX: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) static HTTP: LazyLock<Client> = LazyLock::new(|| {
-    // Another caller may have installed the crypto provider first.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    aerodb_api_http::outgoing::install_tls_provider();
     let client = Client::builder().timeout(TIME_MAX).redirect(Policy::none()).user_agent("AeroDB");
     client.build().unwrap_or_default()
 });

@@ -36,6 +36,7 @@ impl S3Operations {
             bucket_region: Some(REGION.to_owned()),
             creation_date: time(&one.created_at),
             name: Some(one.id),
+            bucket_arn: None,
         });
         Ok(ListBucketsOutput {
             buckets: Some(shown.collect()),
@@ -53,7 +54,7 @@ impl S3Operations {
         let public = input.acl.is_some_and(|acl| acl.as_str() == ObjectCannedACL::PUBLIC_READ);
         let new = bucket::Bucket { id: input.bucket.clone(), public, ..bucket::Bucket::default() };
         self.files.create_bucket(new).await.map_err(refusal)?;
-        Ok(CreateBucketOutput { location: Some(format!("/{}", input.bucket)) })
+        Ok(CreateBucketOutput { location: Some(format!("/{}", input.bucket)), bucket_arn: None })
     }
 
     pub(super) async fn head_bucket(&self, input: HeadBucketInput) -> S3Result<HeadBucketOutput> {

@@ -95,7 +95,7 @@ fn checksums_of(input: &CompleteMultipartUploadInput) -> Vec<Checksum> {
         checksum_crc64nvme: input.checksum_crc64nvme.clone(),
         checksum_sha1: input.checksum_sha1.clone(),
         checksum_sha256: input.checksum_sha256.clone(),
-        checksum_type: None,
+        ..Default::default()
     })
 }
 
@@ -152,7 +152,7 @@ fn chosen<'a>(
             checksum_crc64nvme: part.checksum_crc64nvme.clone(),
             checksum_sha1: part.checksum_sha1.clone(),
             checksum_sha256: part.checksum_sha256.clone(),
-            checksum_type: None,
+            ..Default::default()
         });
         let has = |one: &PartDocument, sent: &Checksum| {
             one.checksum_by(sent.algorithm).is_none_or(|known| known == sent)

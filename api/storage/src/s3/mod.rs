@@ -23,6 +23,7 @@ mod uploads;
 mod versions;
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use axum::body::Body;
@@ -30,6 +31,7 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
 use s3s::auth::{S3Auth, SecretKey};
+use s3s::config::{S3Config, StaticConfigProvider};
 use s3s::route::S3Route;
 use s3s::service::S3ServiceBuilder;
 use s3s::validation::NameValidation;
@@ -146,9 +148,8 @@ async fn answer(state: ApiState, mut request: Request) -> Response {
             "a presigned URL can be valid for at most {SIGNED_SECONDS_MAX} seconds (one week)"
         ));
     }
-    let mut service = S3ServiceBuilder::new(NoOperations);
+    let mut service = configure_service(NoOperations);
     service.set_auth(S3Secrets(state.clone()));
-    service.set_validation(AnyBucketName);
     let (signed, before) = match signed_path(&request) {
         Ok(signed) => signed,
         Err(error) => return refused(error),
@@ -226,6 +227,20 @@ fn behind(before: &str, uri: &Uri) -> S3Result<Uri> {
     format!("{path}{query}").parse().map_err(|_| s3_error!(InvalidURI, "invalid request path"))
 }
 
+/// The settings that both passes share.
+fn configure_service(operations: impl S3) -> S3ServiceBuilder {
+    let mut config = S3Config::default();
+    // Uploads pass through a custom route, and the limits of their bucket apply.
+    config.custom_route_max_body_size = None;
+    config.put_object_max_size = None;
+    // boto3 presigns URLs with this version by default.
+    config.enable_sig_v2 = true;
+    let mut service = S3ServiceBuilder::new(operations);
+    service.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
+    service.set_validation(AnyBucketName);
+    service
+}
+
 /// The first pass has no operations.
 struct NoOperations;
 
@@ -279,15 +294,8 @@ impl S3Route for SignedRoute {
         unsupported::refuse(&files, &key, path, query, inner.headers()).await?;
         let conditions = WriteConditions::of(inner.headers());
         let copied = CopiedObject::take(inner.headers_mut())?;
-        let mut service = S3ServiceBuilder::new(S3Operations {
-            files,
-            key,
-            meter,
-            announced,
-            conditions,
-            copied,
-        });
-        service.set_validation(AnyBucketName);
+        let service =
+            configure_service(S3Operations { files, key, meter, announced, conditions, copied });
         let answered = service.build().call(inner).await;
         let answer = answered
             .map_err(|error| S3Error::with_source(S3ErrorCode::InternalError, error.into()))?;

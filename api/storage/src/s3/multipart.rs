@@ -182,6 +182,7 @@ impl S3Operations {
             checksum_crc64nvme: shown.checksum_crc64nvme,
             checksum_sha1: shown.checksum_sha1,
             checksum_sha256: shown.checksum_sha256,
+            ..Default::default()
         };
         Ok(UploadPartCopyOutput { copy_part_result: Some(result), ..Default::default() })
     }
@@ -226,6 +227,7 @@ impl S3Operations {
                 checksum_crc64nvme: checksum.checksum_crc64nvme,
                 checksum_sha1: checksum.checksum_sha1,
                 checksum_sha256: checksum.checksum_sha256,
+                ..Default::default()
             }
         });
         Ok(ListPartsOutput {

@@ -87,6 +87,7 @@ impl PartList {
                     checksum_crc64nvme: checksum.checksum_crc64nvme,
                     checksum_sha1: checksum.checksum_sha1,
                     checksum_sha256: checksum.checksum_sha256,
+                    ..Default::default()
                 }
             });
         let is_truncated = last < self.count_parts();

@@ -64,7 +64,7 @@ pub(super) fn read(text: &str, order: DateOrder) -> Option<String> {
 
 #[allow(clippy::disallowed_methods, reason = "one node reads a file, before its rows are written")]
 fn this_year() -> i16 {
-    Timestamp::now().to_zoned(TimeZone::UTC).year()
+    Timestamp::now().to_zoned_datetime(TimeZone::UTC).year()
 }
 
 /// The last year that ends in these two digits and is not too far ahead.

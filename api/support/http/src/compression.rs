@@ -14,7 +14,7 @@ use tower_http::compression::predicate::{DefaultPredicate, Predicate, SizeAbove}
 use crate::streams::UnbufferedResponse;
 
 /// Answers smaller than this are not worth compressing.
-const COMPRESSED_BYTES_MIN: u16 = 1_024;
+const COMPRESSED_BYTES_MIN: u64 = 1_024;
 
 /// The encodings that a client accepts; none for the many that say nothing of it.
 pub struct AcceptedEncodings(Option<HeaderMap>);
@@ -41,6 +41,7 @@ pub async fn compressed(accepted: AcceptedEncodings, answer: Response) -> Respon
 async fn by_layer(headers: HeaderMap, answer: Response) -> Response {
     let mut request = Request::new(());
     *request.headers_mut() = headers;
+    let status = answer.status();
     let mut answer = Some(answer);
     let service = service_fn(move |_: Request<()>| {
         ready(Ok::<_, Infallible>(answer.take().unwrap_or_default()))
@@ -48,13 +49,29 @@ async fn by_layer(headers: HeaderMap, answer: Response) -> Response {
     let worth_it =
         DefaultPredicate::new().and(SizeAbove::new(COMPRESSED_BYTES_MIN)).and(may_be_held_back);
     let layer = CompressionLayer::new().quality(CompressionLevel::Fastest).compress_when(worth_it);
-    match layer.layer(service).oneshot(request).await {
-        Ok(answer) => answer.map(Body::new),
-        Err(never) => match never {},
-    }
+    let Ok(mut answer) = layer.layer(service).oneshot(request).await;
+    // The layer sets 406 if the client accepts no encoding, but the request has already run.
+    *answer.status_mut() = status;
+    answer.map(Body::new)
 }
 
 /// Whether an answer may wait in a compressor until there is more of it.
 fn may_be_held_back(_: StatusCode, _: Version, _: &HeaderMap, extensions: &Extensions) -> bool {
     extensions.get::<UnbufferedResponse>().is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::response::IntoResponse;
+    use http::HeaderValue;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_client_that_accepts_no_encoding_learns_that_its_write_succeeded() {
+        let refusal = (header::ACCEPT_ENCODING, HeaderValue::from_static("*;q=0"));
+        let accepted = AcceptedEncodings::of(&HeaderMap::from_iter([refusal]));
+        let response = compressed(accepted, StatusCode::CREATED.into_response()).await;
+        assert_eq!(response.status(), StatusCode::CREATED);
+    }
 }

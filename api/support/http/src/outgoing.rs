@@ -233,11 +233,23 @@ impl OutgoingClient {
     }
 }
 
+/// The cryptography of the server's TLS.
+#[expect(deprecated, reason = "the alternative, aws-lc-rs, compiles for minutes")]
+pub fn create_tls_provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
+/// Makes [`create_tls_provider`] the default of libraries that take no provider, such as reqwest.
+pub fn install_tls_provider() {
+    // This fails if another caller came first.
+    let _ = create_tls_provider().install_default();
+}
+
 /// Trusts the CAs that this machine does.
 fn trusting_machine() -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(create_tls_provider());
     let versions =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let versions = versions.unwrap_or_else(|_| {

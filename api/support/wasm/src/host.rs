@@ -77,9 +77,8 @@ impl GuestHost {
     /// Ends bodies with an error that the guest has begun and not finished. Dropped with the guest,
     /// they would look complete.
     pub(crate) fn break_off_bodies(&mut self) {
-        for body in
-            self.table.iter_mut().filter_map(|entry| entry.downcast_mut::<HostOutgoingBody>())
-        {
+        let entries = self.table.iter_mut().map(|(_, entry)| entry.into_entry_mut());
+        for body in entries.filter_map(|entry| entry.downcast_mut::<HostOutgoingBody>()) {
             let (empty, _) = HostOutgoingBody::new(StreamContext::Response, None, 1, 1);
             std::mem::replace(body, empty).abort();
         }

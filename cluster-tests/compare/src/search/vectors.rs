@@ -157,7 +157,7 @@ fn nearest(args: &SearchComparisonArgs, searches: &[Vec<f32>]) -> Result<[Vec<Ve
 /// In parts that a processor sums up side by side.
 pub(crate) fn product(a: &[f32], b: &[f32]) -> f32 {
     let mut sums = [0.0_f32; 16];
-    for (a, b) in a.chunks_exact(16).zip(b.chunks_exact(16)) {
+    for (a, b) in a.as_chunks::<16>().0.iter().zip(b.as_chunks::<16>().0) {
         for ((sum, a), b) in sums.iter_mut().zip(a).zip(b) {
             *sum += a * b;
         }

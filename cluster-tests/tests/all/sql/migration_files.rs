@@ -165,7 +165,7 @@ async fn failed_files_leave_the_state_before_or_that_of_postgres() -> Result<()>
     for number in 1..=FILES {
         let (GeneratedFile { sql, failure }, version) =
             (generate_file(&mut rng, number % 2 == 0), number.to_string());
-        let kill_after = Some(rng.random_range(2..=6)).filter(|_| number % KILL_INTERVAL == 0);
+        let kill_after = (number % KILL_INTERVAL == 0).then_some(rng.random_range(2..=6));
         let can_resume = rng.random_bool(0.5) && failure != FAILURES.last().copied();
         cluster.define_sql(RESET).await?;
         client.query_rows(&format!("{SCHEMA} {}", failure.map_or("", |_| SHUT_GATE))).await?;

@@ -46,7 +46,7 @@ pub(super) struct LockWaiter {
 /// The state of one target. It is removed when it is free and no snapshot needs its releases.
 #[derive(Default)]
 pub(super) struct LockEntry {
-    holders: SmallVec<[LockHolder; 1]>,
+    holders: SmallVec<LockHolder, 1>,
     pub(super) queue: Vec<LockWaiter>,
     /// For each mode, the revision of the last commit that held it.
     released: [u64; LockMode::ALL.len()],

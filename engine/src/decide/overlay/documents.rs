@@ -109,9 +109,9 @@ impl Overlay {
         match self.find_pending(collection, id) {
             Some(pending) => Ok(pending.clone()),
             None => {
-                let mut key = SmallVec::<[u8; 64]>::new();
+                let mut key = SmallVec::<u8, 64>::new();
                 for part in keys::doc_parts(&collection.to_be_bytes(), id.as_bytes()) {
-                    key.extend_from_slice(part);
+                    key.extend_from_slice_copy(part);
                 }
                 let stored = self.read_applied(&key)?;
                 self.catalog().upgrade_record(collection, stored)

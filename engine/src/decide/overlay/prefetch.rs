@@ -13,7 +13,7 @@ use crate::storage::state::keys;
 use crate::storage::state::record::DocumentRecord;
 
 struct PrefetchedRow {
-    key: SmallVec<[u8; 64]>,
+    key: SmallVec<u8, 64>,
     record: DocumentRecord,
 }
 
@@ -56,9 +56,7 @@ impl Overlay {
         }
         let mut rows = Vec::with_capacity(packed.len());
         for (key, record) in packed.iter().zip(state.view.read_stored(&packed)?) {
-            rows.extend(
-                record.map(|record| PrefetchedRow { key: SmallVec::from_slice(key), record }),
-            );
+            rows.extend(record.map(|record| PrefetchedRow { key: SmallVec::from(key), record }));
         }
         state.prefetched = PrefetchedRows { view: Arc::downgrade(&state.view), rows };
         Ok(())

@@ -347,8 +347,8 @@ impl IndexScan {
         // entry matches the filter, and equal keys mean identical values (no `1.0` beside `1`).
         let leading = positions.iter().max().map_or(0, |last| last + 1);
         let has_all = (0..leading).all(|at| positions.contains(&at));
-        self.distinct = Some(leading)
-            .filter(|_| distinct && leading > 0 && has_all && self.covers_filter && !whole_floats);
+        self.distinct = (distinct && leading > 0 && has_all && self.covers_filter && !whole_floats)
+            .then_some(leading);
     }
 
     /// The conditions of `filter` that bound the key ranges, each as a filter of its own.

@@ -139,8 +139,9 @@ impl SegmentLog {
         }
         let begin = into.len();
         into.resize(begin + document.len() * WORD_BYTES, 0);
-        for (bytes, word) in into[begin..].chunks_exact_mut(WORD_BYTES).zip(document) {
-            bytes.copy_from_slice(&word.load(Ordering::Relaxed).to_le_bytes());
+        let (words, _) = into[begin..].as_chunks_mut::<WORD_BYTES>();
+        for (bytes, word) in words.iter_mut().zip(document) {
+            *bytes = word.load(Ordering::Relaxed).to_le_bytes();
         }
         let is_valid = self.is_still_valid(position);
         into.truncate(if is_valid { begin + header.document_bytes } else { begin });

@@ -58,7 +58,7 @@ pub enum RecordBody {
 #[derive(Clone, Debug)]
 pub struct PackedBody {
     /// The inline capacity fits a UUID, which therefore needs no allocation.
-    id: SmallVec<[u8; 36]>,
+    id: SmallVec<u8, 36>,
     pub(super) stamp: RowStamp,
     pub(super) row: PackedRow,
     json: OnceLock<Bytes>,
@@ -84,7 +84,7 @@ impl RecordBody {
 
     /// Like [`Self::packed`], for an ID from a key.
     pub(crate) fn from_parts(id: &[u8], stamp: RowStamp, row: PackedRow) -> Self {
-        let id = SmallVec::from_slice(id);
+        let id = SmallVec::from(id);
         Self::Packed(Arc::new(PackedBody { id, stamp, row, json: OnceLock::new() }))
     }
 

@@ -211,7 +211,7 @@ fn read_integer(bytes: &[u8]) -> i64 {
 pub(crate) struct RowPacker<'n> {
     /// Space for the header, and the values so far.
     bytes: Vec<u8>,
-    fields: SmallVec<[AddedField<'n>; 16]>,
+    fields: SmallVec<AddedField<'n>, 16>,
     json_bytes: usize,
 }
 

@@ -9,12 +9,12 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use fuser::{
-    BsdFileFlags, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation,
-    INodeNo, LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
-    ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, LockOwner,
+    OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
+    ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, SecurityContext, SetAttr, WriteFlags,
 };
 use rustix::fs::{AtFlags, CWD, FallocateFlags, Mode, OFlags};
 
@@ -89,27 +89,26 @@ impl FuseFolder {
         &self,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
+        mode: Mode,
         flags: i32,
     ) -> Result<(FileAttr, File), Errno> {
         self.control.room()?;
         let folder = self.inodes.handle(parent)?;
         let flags = open_flags(flags) | OFlags::CREATE | OFlags::CLOEXEC;
-        let made = rustix::fs::openat(folder.as_fd(), name, flags, Mode::from_raw_mode(mode))
-            .map_err(errno)?;
+        let made = rustix::fs::openat(folder.as_fd(), name, flags, mode).map_err(errno)?;
         Ok((self.inodes.lookup(parent, name)?, made.into()))
     }
 
     fn set_attr(
         &self,
         number: INodeNo,
-        mode: Option<u32>,
+        mode: Option<Mode>,
         size: Option<u64>,
         handle: Option<FileHandle>,
     ) -> Result<FileAttr, Errno> {
         if let Some(mode) = mode {
             let path = path_of(&*self.inodes.handle(number)?);
-            rustix::fs::chmod(path, Mode::from_raw_mode(mode)).map_err(errno)?;
+            rustix::fs::chmod(path, mode).map_err(errno)?;
         }
         if let Some(size) = size {
             self.control.write(false)?;
@@ -138,6 +137,10 @@ macro_rules! answer {
     };
 }
 
+fn convert_mode(mode: fuser::Mode) -> Mode {
+    Mode::from_raw_mode(mode.bits().into())
+}
+
 impl Filesystem for FuseFolder {
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         answer!(reply, self.inodes.lookup(parent, name), attr => reply.entry(&TTL, &attr, Generation(0)));
@@ -155,21 +158,13 @@ impl Filesystem for FuseFolder {
         &self,
         _: &Request,
         number: INodeNo,
-        mode: Option<u32>,
-        _: Option<u32>,
-        _: Option<u32>,
-        size: Option<u64>,
-        _: Option<TimeOrNow>,
-        _: Option<TimeOrNow>,
-        _: Option<SystemTime>,
+        changes: SetAttr,
         handle: Option<FileHandle>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<BsdFileFlags>,
+        _: bool,
         reply: ReplyAttr,
     ) {
-        answer!(reply, self.set_attr(number, mode, size, handle), attr => reply.attr(&TTL, &attr));
+        let changed = self.set_attr(number, changes.mode.map(convert_mode), changes.size, handle);
+        answer!(reply, changed, attr => reply.attr(&TTL, &attr));
     }
 
     fn mkdir(
@@ -177,14 +172,16 @@ impl Filesystem for FuseFolder {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _: u32,
+        mode: fuser::Mode,
+        _: fuser::Mode,
+        _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         let make = || {
             self.control.room()?;
             let folder = self.inodes.handle(parent)?;
-            rustix::fs::mkdirat(folder.as_fd(), name, Mode::from_raw_mode(mode)).map_err(errno)?;
+            rustix::fs::mkdirat(folder.as_fd(), name, convert_mode(mode)).map_err(errno)?;
             self.inodes.lookup(parent, name)
         };
         answer!(reply, make(), attr => reply.entry(&TTL, &attr, Generation(0)));
@@ -214,6 +211,7 @@ impl Filesystem for FuseFolder {
         new_parent: INodeNo,
         new_name: &OsStr,
         flags: RenameFlags,
+        _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         let rename = || {
@@ -249,7 +247,7 @@ impl Filesystem for FuseFolder {
         answer!(reply, link(), attr => reply.entry(&TTL, &attr, Generation(0)));
     }
 
-    fn open(&self, _: &Request, number: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _: &Request, number: INodeNo, flags: OpenFlags, _: bool, reply: ReplyOpen) {
         // Past the page cache: a read that is to fail must come here.
         let opened = self.inodes.open(number, open_flags(flags.0));
         answer!(reply, opened, file => reply.opened(self.keep(file), FopenFlags::FOPEN_DIRECT_IO));
@@ -260,12 +258,15 @@ impl Filesystem for FuseFolder {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _: u32,
-        flags: i32,
+        mode: fuser::Mode,
+        _: fuser::Mode,
+        flags: OpenFlags,
+        _: bool,
+        _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
-        answer!(reply, self.create_file(parent, name, mode, flags), (attr, file) => {
+        answer!(reply, self.create_file(parent, name, convert_mode(mode), flags.0), (attr, file) => {
             reply.created(&TTL, &attr, Generation(0), self.keep(file), FopenFlags::FOPEN_DIRECT_IO);
         });
     }
@@ -421,12 +422,12 @@ impl Filesystem for FuseFolder {
         handle: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: fuser::FallocateFlags,
         reply: ReplyEmpty,
     ) {
         let allocate = || {
             self.control.room()?;
-            let flags = FallocateFlags::from_bits_retain(mode.cast_unsigned());
+            let flags = FallocateFlags::from_bits_retain(mode.bits().cast_unsigned());
             rustix::fs::fallocate(&*self.file(handle)?, flags, offset, length).map_err(errno)
         };
         answer!(reply, allocate(), () => reply.ok());

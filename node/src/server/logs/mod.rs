@@ -194,7 +194,6 @@ fn parse(filter: &str) -> Result<EnvFilter, UserError> {
 #[cfg(test)]
 mod tests {
     use tracing::Level;
-    use tracing_subscriber::prelude::*;
 
     use super::*;
 

@@ -30,10 +30,11 @@ pub(crate) use pem::{CertificateDetails, certificates};
 /// Makes this program's choice of cryptography that of libraries which do not ask, such as reqwest.
 pub(crate) fn install() {
     // The first choice stays.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = Arc::unwrap_or_clone(provider()).install_default();
 }
 
 /// The cryptography of all TLS here.
+#[expect(deprecated, reason = "the alternative, aws-lc-rs, compiles for minutes")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -374,7 +374,7 @@ fn digits(digest: u64) -> String {
 }
 
 fn digests(text: &str) -> impl Iterator<Item = u64> {
-    text.as_bytes().chunks_exact(16).filter_map(|digits| {
+    text.as_bytes().as_chunks::<16>().0.iter().filter_map(|digits| {
         let digits = std::str::from_utf8(digits).ok()?;
         u64::from_str_radix(digits, 16).ok()
     })

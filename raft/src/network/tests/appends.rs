@@ -10,7 +10,7 @@ use futures::stream::{self, Stream, StreamExt};
 use openraft::RaftNetworkFactory;
 use openraft::errors::RPCError;
 use openraft::network::NetStreamAppend;
-use openraft::raft::StreamAppendError;
+use openraft::raft::AppendError;
 use tokio::time::Instant;
 
 use crate::base::types::Vote;
@@ -152,8 +152,8 @@ async fn append_stream_carries_the_largest_entry_of_an_earlier_version() {
 #[tokio::test]
 async fn append_refusals_arrive_and_end_the_stream() {
     for (refusal, index) in [
-        (StreamAppendError::Conflict(log_id(1)), 2),
-        (StreamAppendError::HigherVote(Vote::new(9, 7)), 2),
+        (AppendError::Conflict { log_id: log_id(1), hint: None }, 2),
+        (AppendError::HigherVote(Vote::new(9, 7)), 2),
     ] {
         let server = TestPeerServer::start(FakeRaft::default()).await;
         let said = refusal.clone();

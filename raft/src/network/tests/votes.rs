@@ -11,7 +11,7 @@ use super::fake::*;
 
 fn ballot() -> Ballot {
     let mut ballot = Ballot::new(Vote::new(4, 1), Some(log_id(5)));
-    ballot.leadership_transfer = true;
+    ballot.leadership_transfer_from = Some(Vote::new_committed(3, 2));
     ballot
 }
 

@@ -19,8 +19,8 @@ use tempfile::TempDir;
 use super::testing::{WriterThreads, open_log, open_store};
 use super::{LogOptions, LogStore};
 use crate::base::types::{
-    CommittedLeaderId, EntryResult, LogId, MemberAddresses, Payload, SnapshotMeta,
-    StoredMembership, TypeConfig,
+    CommittedLeaderId, EntryResult, LogId, Membership, Payload, SnapshotMeta, StoredMembership,
+    TypeConfig,
 };
 
 /// Runs the suite with the state machines that `machine` creates, each in its own directory.
@@ -82,7 +82,7 @@ impl RaftSnapshotBuilder<TypeConfig> for MemoryStateMachine {
 
     async fn build_snapshot(
         &mut self,
-    ) -> Result<Snapshot<CommittedLeaderId, u64, MemberAddresses, ()>, Error> {
+    ) -> Result<Snapshot<CommittedLeaderId, Membership, ()>, Error> {
         let meta =
             SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() };
         *self.snapshot.lock() = Some(meta.clone());
@@ -127,7 +127,7 @@ impl RaftStateMachine<TypeConfig> for MemoryStateMachine {
 
     async fn get_current_snapshot(
         &mut self,
-    ) -> Result<Option<Snapshot<CommittedLeaderId, u64, MemberAddresses, ()>>, Error> {
+    ) -> Result<Option<Snapshot<CommittedLeaderId, Membership, ()>>, Error> {
         Ok(self.snapshot.lock().clone().map(|meta| Snapshot { meta, snapshot: () }))
     }
 }

@@ -152,8 +152,7 @@ impl ObjectStoreSettings {
         if let Some(store) = MEMORY.get() {
             return Ok(store.clone());
         }
-        // Another caller may have installed the crypto provider first.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        aerodb_api_http::outgoing::install_tls_provider();
         // Credentials are always given here. Without them the library would ask the machine's
         // metadata service.
         let retries = retries();

@@ -175,7 +175,7 @@ fn read_on(
     let more = found.more;
     let last = found.items.last().map(|change| change.revision).filter(|_| more);
     let to = last.unwrap_or(revision);
-    let batch = recent.add(*place, found.items, to, Some(now).filter(|_| !more));
+    let batch = recent.add(*place, found.items, to, (!more).then_some(now));
     pass.add(*place, batch.as_ref().map_or(&[], |batch| &batch.changes), to)?;
     Ok(Some(more))
 }

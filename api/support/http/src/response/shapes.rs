@@ -239,5 +239,5 @@ impl IntoResponses for ListResponses {
 /// A header with this description, as text.
 pub fn header(description: &str) -> Header {
     let text = utoipa::openapi::ObjectBuilder::new().schema_type(Type::String);
-    HeaderBuilder::new().schema(text).description(Some(description)).build()
+    HeaderBuilder::new().schema(Some(text)).description(Some(description)).build()
 }

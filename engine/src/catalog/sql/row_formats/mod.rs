@@ -32,7 +32,7 @@ pub(crate) enum RowFormat {
 /// The ID and the fields of a stored row.
 struct StoredCells<'a> {
     id: &'a [u8],
-    fields: SmallVec<[(&'a [u8], RowCell<'a>); 16]>,
+    fields: SmallVec<(&'a [u8], RowCell<'a>), 16>,
 }
 
 impl<'a> StoredCells<'a> {

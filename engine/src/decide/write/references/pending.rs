@@ -17,7 +17,7 @@ use crate::storage::state::{INDEX, keys};
 
 /// An index entry of a reference: its key prefix (see [`CompiledIndex::referrers_key`]) and the
 /// referring document's ID. UUIDs need no allocation.
-pub(in crate::decide) type ReferenceEntry = (SmallVec<[u8; 64]>, SmallVec<[u8; 36]>);
+pub(in crate::decide) type ReferenceEntry = (SmallVec<u8, 64>, SmallVec<u8, 36>);
 
 /// The reference entries among those that a document adds to an index. Each of `added` is one byte
 /// for the entry's kind, followed by the encoded values.
@@ -34,9 +34,9 @@ pub(in crate::decide) fn list_reference_entries(
         added.iter().filter_map(|entry| entry.get(1..)).filter(|values| encode::is_string(values));
     values.map(move |values| {
         let prefix = keys::encode_index_prefix(collection, index.definition.id);
-        let mut key = SmallVec::<[u8; 64]>::from_slice(&prefix);
-        key.extend_from_slice(values);
-        (key, SmallVec::from_slice(id.as_bytes()))
+        let mut key = SmallVec::<u8, 64>::from(&prefix[..]);
+        key.extend_from_slice_copy(values);
+        (key, SmallVec::from(id.as_bytes()))
     })
 }
 
@@ -217,8 +217,7 @@ mod tests {
         for searched_seq in 0..=3 {
             let mut referrers = PendingReferrers::default();
             for (seq, id) in [(1, "a"), (1, "b"), (2, "c"), (3, "a")] {
-                referrers
-                    .stage([(SmallVec::from_slice(b"key"), SmallVec::from_slice(id.as_bytes()))]);
+                referrers.stage([(SmallVec::from(&b"key"[..]), SmallVec::from(id.as_bytes()))]);
                 referrers.commit(seq);
                 if seq == searched_seq {
                     assert!(referrers.list_decided(b"other").is_empty());

@@ -225,7 +225,7 @@ impl StateView {
             }
             if bytes > split_bytes || examined >= split_events.max(1) {
                 page.more = true;
-                return Ok((page, Some((revision, position)).filter(|_| !starts_revision)));
+                return Ok((page, (!starts_revision).then_some((revision, position))));
             }
             examined += 1;
             let change = match &net_changes {

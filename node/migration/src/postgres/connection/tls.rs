@@ -28,6 +28,7 @@ pub(crate) struct DatabaseTls(Arc<ClientConfig>);
 impl DatabaseTls {
     pub(crate) fn new(check: &CertificateCheck) -> Result<Self, SourceError> {
         let failed = |error: rustls::Error| SourceError::new(format!("cannot set up TLS: {error}"));
+        #[expect(deprecated, reason = "the alternative, aws-lc-rs, compiles for minutes")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let authorities = match check.authority {
             true => Some(authorities(check.authority_file.as_deref(), &provider)?),

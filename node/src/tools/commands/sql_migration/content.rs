@@ -116,7 +116,7 @@ impl PartReader {
 
     /// The checksum of what was read so far.
     pub(super) fn compute_checksum(&self) -> String {
-        format!("{:x}", self.digest.clone().finalize())
+        hex::encode(self.digest.clone().finalize())
     }
 }
 

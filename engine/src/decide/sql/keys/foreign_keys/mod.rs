@@ -300,17 +300,19 @@ impl OverlayHost<'_, '_> {
         }
         let violates = format!("violates foreign key constraint \"{}\"", key.name);
         let value = self.describe_value(task)?.unwrap_or_else(|| "Key".to_owned());
-        let message;
-        let detail;
-        if task.direction == KeyDirection::Incoming {
-            message = format!(
-                "update or delete on table \"{target}\" {violates} on table \"{referrer}\""
-            );
-            detail = format!("{value} is still referenced from table \"{referrer}\".");
+        let (message, detail) = if task.direction == KeyDirection::Incoming {
+            (
+                format!(
+                    "update or delete on table \"{target}\" {violates} on table \"{referrer}\""
+                ),
+                format!("{value} is still referenced from table \"{referrer}\"."),
+            )
         } else {
-            message = format!("insert or update on table \"{referrer}\" {violates}");
-            detail = format!("{value} is not present in table \"{target}\".");
-        }
+            (
+                format!("insert or update on table \"{referrer}\" {violates}"),
+                format!("{value} is not present in table \"{target}\"."),
+            )
+        };
         let mut error = SqlError::new(sqlstate::FOREIGN_KEY_VIOLATION, message)
             .restricted_if(self.is_unchecked_in_postgres(task));
         error.detail = Some(detail);

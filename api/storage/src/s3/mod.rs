@@ -235,6 +235,10 @@ fn configure_service(operations: impl S3) -> S3ServiceBuilder {
     config.put_object_max_size = None;
     // boto3 presigns URLs with this version by default.
     config.enable_sig_v2 = true;
+    // That version does not sign `x-id`, so the holder of a URL could choose its operation.
+    config.operation_id_routing = false;
+    // CloudFront adds this header.
+    config.unsigned_amz_header_allowlist = vec!["x-amz-cf-id".to_owned()];
     let mut service = S3ServiceBuilder::new(operations);
     service.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
     service.set_validation(AnyBucketName);
@@ -284,10 +288,13 @@ impl S3Route for SignedRoute {
         let meter = self.state.meter_for_client(|| RateLimitClient::s3_key(key.id(), self.address));
         let meter = meter.map_err(|problem| refusal(problem.into()))?;
         budget::charge_to(BudgetCaller::Service(credentials.access_key.as_str().into()));
+        // Only version 4 names a region.
+        let version =
+            if request.region.is_some() { SignatureVersion::V4 } else { SignatureVersion::V2 };
         let mut inner = http::Request::new(request.input);
         *inner.method_mut() = request.method;
         (*inner.uri_mut(), *inner.headers_mut()) =
-            unsigned(&behind(&self.before, &request.uri)?, request.headers)?;
+            unsigned(&behind(&self.before, &request.uri)?, request.headers, version)?;
         let announced = AnnouncedChecksums::of(inner.headers(), request.trailing_headers);
         let files = FileAccess::trusted(&self.state, None).with_exact_names();
         let (path, query) = (inner.uri().path(), inner.uri().query().unwrap_or_default());
@@ -318,8 +325,19 @@ impl NameValidation for AnyBucketName {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SignatureVersion {
+    /// Covers the `x-amz-` headers, but no parameters with such names.
+    V2,
+    V4,
+}
+
 /// A request without its signature.
-fn unsigned(uri: &Uri, mut headers: HeaderMap) -> S3Result<(Uri, HeaderMap)> {
+fn unsigned(
+    uri: &Uri,
+    mut headers: HeaderMap,
+    version: SignatureVersion,
+) -> S3Result<(Uri, HeaderMap)> {
     headers.remove(header::AUTHORIZATION);
     // How the body was sent is no property of the object.
     let encoding = headers.remove(header::CONTENT_ENCODING);
@@ -345,7 +363,10 @@ fn unsigned(uri: &Uri, mut headers: HeaderMap) -> S3Result<(Uri, HeaderMap)> {
         };
         // A signed URL can bring headers as parameters. The checksum in one is that of an empty
         // body: the client did not have another when it signed.
-        if !SIGNATURE.contains(&&*rest) && !rest.contains("checksum") {
+        if version == SignatureVersion::V4
+            && !SIGNATURE.contains(&&*rest)
+            && !rest.contains("checksum")
+        {
             let pair = pairs(Some(part)).ok().and_then(|pairs| pairs.into_iter().next());
             let header = pair.and_then(|(name, value)| {
                 Some((
@@ -408,8 +429,12 @@ mod tests {
                 (header::AUTHORIZATION, HeaderValue::from_static("AWS4-HMAC-SHA256 x")),
                 (header::CONTENT_ENCODING, HeaderValue::from_static("aws-chunked, gzip")),
             ]);
-            let (uri, headers) =
-                unsigned(&behind(PATH, &uri.parse().unwrap()).unwrap(), headers).unwrap();
+            let (uri, headers) = unsigned(
+                &behind(PATH, &uri.parse().unwrap()).unwrap(),
+                headers,
+                SignatureVersion::V4,
+            )
+            .unwrap();
             assert!(
                 !headers.contains_key(header::AUTHORIZATION)
                     && headers[header::CONTENT_ENCODING] == "gzip"

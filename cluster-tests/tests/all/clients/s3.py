@@ -26,6 +26,18 @@ assert other.get_object(Bucket="shared", Key="py/small.txt")["Body"].read() == b
 # Signed by the second version, which is the default of boto3 for URLs.
 signed = other.generate_presigned_url("get_object", {"Bucket": "shared", "Key": "js/ä b+c.txt"}, 60)
 assert urllib.request.urlopen(signed).read() == b"from javascript", signed
+
+# That version does not sign these parameters, so they must not change what a URL does.
+target = {"Bucket": "shared", "Key": "py/signed"}
+signed = other.generate_presigned_url("put_object", target, 60)
+urllib.request.urlopen(urllib.request.Request(f"{signed}&x-amz-copy-source=shared/py/small.txt", method="PUT"))
+assert one.get_object(**target)["Body"].read() == b""
+upload = {**target, "UploadId": one.create_multipart_upload(**target)["UploadId"]}
+signed = other.generate_presigned_url("abort_multipart_upload", upload, 60)
+urllib.request.urlopen(urllib.request.Request(f"{signed}&x-id=DeleteObject", method="DELETE"))
+assert one.head_object(**target)["ContentLength"] == 0
+one.delete_object(**target)
+
 large = bytes(range(256)) * 4 * 9_000
 one.upload_fileobj(io.BytesIO(large), "shared", "py/large")
 back = io.BytesIO()

@@ -127,7 +127,7 @@ fn compile_matcher(source: &str) -> Option<PatternMatcher> {
     if jsonschema_regex::analyze_pattern(source).is_some() {
         return scan();
     }
-    let translated = jsonschema_regex::to_rust_regex(source).ok()?;
+    let translated = jsonschema_regex::to_standard_regex(source).ok()?;
     let regex = match jsonschema_regex::search_form(source, &translated) {
         Some(Search::RepeatedClass(_)) => return scan(),
         Some(Search::Collapsed(collapsed)) => collapsed,

@@ -22,13 +22,13 @@ pub(super) struct MembershipState<'a> {
 /// A single change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum MembershipStep {
-    /// Completes a voter change (joint consensus) that a previous leader started.
+    /// Completes a voter change, by leaving joint consensus.
     FinishJointConsensus,
     /// Starts replicating the log to a node.
     AddLearner(u64),
     /// Marks the second node for removal, now that the first can replace it.
     Replace(u64, u64),
-    /// Sets the voters. Previous voters that are not in the set leave the cluster.
+    /// Begins a voter change. Previous voters that are not in the set will leave the cluster.
     SetVoters(BTreeSet<u64>),
     /// Removes a non-voting member.
     RemoveLearner(u64),
@@ -40,7 +40,7 @@ pub(super) enum MembershipStep {
 impl fmt::Display for MembershipStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::FinishJointConsensus => f.write_str("finish the previous membership change"),
+            Self::FinishJointConsensus => f.write_str("finish the change of voters"),
             Self::AddLearner(id) => write!(f, "add node {id}"),
             Self::Replace(id, replaced) => write!(f, "replace node {replaced} with node {id}"),
             Self::SetVoters(voters) => {

@@ -5,7 +5,7 @@
 //! names.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use super::record::{self, DesiredRole, MemberRecord, MemberRecords, MemberReplac
 use super::reports::SILENCE_MAX;
 use crate::base::error::Error;
 use crate::base::runtime::spawn::run_blocking;
-use crate::base::types::{MemberAddresses, StoredMembership};
+use crate::base::types::{MemberAddresses, Membership, Payload, StoredMembership, TypeConfig};
 use crate::network::Lane;
 use crate::node::{NodeConsensus, NodeStorage, RaftNode};
 
@@ -99,7 +99,7 @@ impl RaftNode {
                     .await
             }
             MembershipStep::SetVoters(voters) => {
-                self.consensus.change(ChangeMembers::ReplaceAllVoters(voters), false, &stored).await
+                self.consensus.begin_joint_consensus(voters, &stored).await
             }
             MembershipStep::RemoveLearner(id) => {
                 self.consensus.change(ChangeMembers::RemoveNodes([id].into()), false, &stored).await
@@ -358,15 +358,41 @@ impl NodeConsensus {
         retain: bool,
         planned_for: &StoredMembership,
     ) -> Result<bool, Error> {
+        let unchanged = require_unchanged(planned_for);
+        self.commit_change(self.raft.change_membership_if(change, retain, [unchanged])).await
+    }
+
+    /// Commits a membership that needs majorities of both the current voters and `voters`.
+    ///
+    /// openraft's own changes skip it when one voter is added or removed. But `survey.rs` relies on
+    /// a majority of the former voters knowing of each change.
+    async fn begin_joint_consensus(
+        &self,
+        voters: BTreeSet<u64>,
+        planned_for: &StoredMembership,
+    ) -> Result<bool, Error> {
+        let nodes = planned_for.nodes().map(|(id, node)| (*id, node.clone()));
+        let voter_sets = vec![planned_for.voter_ids().collect(), voters];
+        let joint = Membership::new(voter_sets, nodes.collect::<BTreeMap<_, _>>())
+            .map_err(|error| Error::DeadlineExceeded(error.to_string()))?;
+        let unchanged = require_unchanged(planned_for);
+        self.commit_change(self.raft.append_membership(joint, Payload::Blank, [unchanged])).await
+    }
+
+    async fn commit_change<T>(
+        &self,
+        change: impl Future<Output = Result<T, impl ToString>>,
+    ) -> Result<bool, Error> {
         // A membership change and a leadership transfer would interrupt each other.
         let _guard = self.promoting.lock().await;
-        let unchanged =
-            Precondition::LastMembershipLogId { last_membership_log_id: *planned_for.log_id() };
-        let changing = self.raft.change_membership_if(change, retain, [unchanged]);
-        match timeout(CHANGE_TIMEOUT, changing).await {
+        match timeout(CHANGE_TIMEOUT, change).await {
             Ok(Ok(_)) => Ok(true),
             Ok(Err(error)) => Err(Error::DeadlineExceeded(error.to_string())),
             Err(_) => Err(Error::QuorumLost),
         }
     }
+}
+
+fn require_unchanged(membership: &StoredMembership) -> Precondition<TypeConfig> {
+    Precondition::LastMembershipLogId { last_membership_log_id: *membership.log_id() }
 }

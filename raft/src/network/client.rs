@@ -27,7 +27,6 @@ use crate::storage::snapshot::{Snapshot, SnapshotDir, SnapshotVerifier};
 use super::channels::{Lane, Lanes, PeerConnections, PeerRpcClient};
 use super::commit_delay::AwaitedCommit;
 use super::errors::{self, RpcError};
-use super::heartbeat_rounds::HeartbeatRounds;
 use super::options::NetworkOptions;
 use super::wire::{
     self, Append, AppendResult, Ballot, LeaderTransfer, LeaderTransferResult, VoteResult,
@@ -49,7 +48,6 @@ pub(crate) struct PeerClientFactory {
     pub(crate) retention: Arc<LogRetention>,
     announced_commit: Arc<AtomicU64>,
     pub(crate) awaited_commit: AwaitedCommit,
-    pub(crate) heartbeat_rounds: HeartbeatRounds,
     verifier: Option<SnapshotVerifier>,
 }
 
@@ -68,7 +66,6 @@ impl PeerClientFactory {
             retention,
             announced_commit: Arc::default(),
             awaited_commit: AwaitedCommit::default(),
-            heartbeat_rounds: HeartbeatRounds::default(),
             verifier: None,
         }
     }
@@ -116,7 +113,6 @@ impl PeerClientFactory {
             retention: self.retention.clone(),
             announced_commit: self.announced_commit.clone(),
             awaited_commit: self.awaited_commit.clone(),
-            heartbeat_rounds: self.heartbeat_rounds.clone(),
         };
         RaftPeerClient {
             link,
@@ -154,7 +150,6 @@ pub(super) struct PeerLink {
     pub(super) retention: Arc<LogRetention>,
     announced_commit: Arc<AtomicU64>,
     pub(super) awaited_commit: AwaitedCommit,
-    pub(super) heartbeat_rounds: HeartbeatRounds,
 }
 
 impl PeerLink {

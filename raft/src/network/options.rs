@@ -45,9 +45,6 @@ pub(crate) struct NetworkOptions {
     pub(crate) append_in_flight_bytes_max: usize,
     /// The maximum number of in-flight requests per follower.
     pub(crate) append_in_flight_max: usize,
-    /// By how much openraft may postdate an acknowledgment (`heartbeat_rounds.rs`). No election can
-    /// complete in this time.
-    pub(crate) notice_gap_max: Duration,
     /// How long a snapshot transfer may make no progress, on both sides.
     pub(crate) snapshot_idle_timeout: Duration,
     /// The maximum number of connections on the peer port. Further ones are closed immediately.
@@ -74,7 +71,6 @@ impl NetworkOptions {
             append_bytes_per_second_min: 4 << 20,
             append_in_flight_bytes_max: 32 << 20,
             append_in_flight_max: 64,
-            notice_gap_max: max / 2,
             snapshot_idle_timeout: Duration::from_secs(10),
             connections_max: 1024,
             shutdown_grace: Duration::from_secs(1),

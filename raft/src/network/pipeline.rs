@@ -35,8 +35,8 @@ pub(crate) async fn open<S>(
 where
     S: Stream<Item = Append> + Send + Unpin + 'static,
 {
-    // openraft backs off inside `input` while a node is unreachable, so do not connect before there
-    // is a request.
+    // openraft can back off inside `input` while a node is unreachable, so do not connect before
+    // there is a request.
     let Some(first) = input.next().await else { return Ok(stream::empty().boxed()) };
     let (requests, outgoing) = mpsc::channel(link.options().append_in_flight_max);
     let opening = client.append(ReceiverStream::new(outgoing));
@@ -97,8 +97,6 @@ struct PendingAppend {
     bytes: usize,
     /// The index of its first entry, if it has entries.
     first_index: Option<u64>,
-    /// How much later a commit notice directly followed this request, if one did.
-    notice_gap: Option<Duration>,
 }
 
 /// The next event on a stream.
@@ -127,11 +125,7 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
                 }
                 PipelineEvent::NoticeDue => self.send_delayed_notice(),
                 PipelineEvent::Response(Ok(Some(response))) => {
-                    let is_misleading = self.is_next_response_misleading();
-                    match self.handle_response(&response) {
-                        Ok(Ok(_)) if is_misleading => {}
-                        result => return Some(result),
-                    }
+                    return Some(self.handle_response(&response));
                 }
                 PipelineEvent::Response(Ok(None))
                     if self.input.is_none() && self.in_flight.is_empty() =>
@@ -221,16 +215,9 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
     /// openraft matches responses to requests by log ID, so a replaced notice needs no response.
     fn send_or_delay(&mut self, request: Append) {
         self.delayed_notice = None;
-        if let Some(previous) = self.in_flight.back_mut()
-            && request.entries.is_empty()
-        {
-            previous.notice_gap = Some(previous.sent.elapsed());
-        }
         if !request.entries.is_empty() {
             self.commit_delay.record_entries(Instant::now());
-        } else if let Some(due) = self.commit_delay.record_notice(Instant::now())
-            && !self.link.heartbeat_rounds.are_in_progress()
-        {
+        } else if let Some(due) = self.commit_delay.record_notice(Instant::now()) {
             self.delayed_notice = Some((request, due));
             return;
         }
@@ -256,16 +243,8 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
             sent: Instant::now(),
             bytes,
             first_index: request.entries.first().map(|entry| entry.log_id.index()),
-            notice_gap: None,
         });
         self.in_flight_bytes += bytes;
-    }
-
-    /// Whether openraft must not see the next acknowledgment; `heartbeat_rounds.rs` explains why.
-    fn is_next_response_misleading(&self) -> bool {
-        self.in_flight.front().and_then(|request| request.notice_gap).is_some_and(|gap| {
-            gap > self.link.options().notice_gap_max || self.link.heartbeat_rounds.are_in_progress()
-        })
     }
 
     fn handle_response(

@@ -303,7 +303,15 @@ impl PeerService {
         let message = request.get_ref();
         self.gate.check_candidate(message.last_log_id)?;
         self.check_raft(&identify_sender(request), message.target.as_ref())?;
-        wire::ballot_from_wire(message)
+        let mut ballot = wire::ballot_from_wire(message)?;
+        // A node of release 0.4.0 does not name the leader, which is that of the previous term.
+        if message.leadership_transfer && ballot.leadership_transfer_from.is_none() {
+            let known = self.consensus.known_vote();
+            let is_previous =
+                known.committed && known.leader_id.term + 1 == ballot.vote.leader_id.term;
+            ballot.leadership_transfer_from = is_previous.then_some(known);
+        }
+        Ok(ballot)
     }
 
     /// Receives and writes all chunks of a transfer, and returns the transfer's name.

@@ -195,6 +195,8 @@ pub(crate) struct NodeUpkeep {
     /// The last time at which a leader had a quorum, as observed by this node or reported to it.
     /// Used by readiness and metrics.
     pub(crate) last_quorum: Mutex<Option<Duration>>,
+    /// On the leader, the entry that waits for a majority.
+    pub(crate) commit_stall: Mutex<Option<quorum::CommitStall>>,
     /// When the log reached each index. Upkeep records it to convert lag from entries to time.
     pub(crate) lag_clock: Mutex<LagClock>,
     /// The lag of all members over the last hour, sampled by upkeep for the dashboard.
@@ -220,6 +222,14 @@ impl NodeConsensus {
         let metrics = metrics.borrow_watched();
         let acked = (*metrics.heartbeat.as_ref()?.get(&node)?)?;
         Some(openraft_rt::Instant::elapsed(&*acked))
+    }
+
+    /// The current term and the index of the first uncommitted entry, if the log has one.
+    pub(crate) fn find_uncommitted(&self) -> Option<(u64, u64)> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let index = metrics.local_committed.map_or(0, |id| id.index() + 1);
+        (Some(index) <= metrics.last_log_index).then_some((metrics.current_term, index))
     }
 
     /// The last index at which the log of `node` is known to match the leader's.

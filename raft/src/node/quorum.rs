@@ -19,6 +19,14 @@ const ELECTIONS_MAX: u32 = 3;
 /// How often a write that waits for a leader checks for quorum loss.
 const LOSS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The first uncommitted entry of the leader's log.
+pub(crate) struct CommitStall {
+    /// The leader's term, and the entry's index.
+    entry: (u64, u64),
+    /// When it was first seen waiting.
+    since: Duration,
+}
+
 impl RaftNode {
     /// The age beyond which a quorum counts as lost.
     pub(crate) fn quorum_age_max(&self) -> Duration {
@@ -39,7 +47,8 @@ impl RaftNode {
         self.majority_response_age()
     }
 
-    /// The time since a majority, including this node, last acknowledged its heartbeats.
+    /// The time since a majority, including this node, last acknowledged its heartbeats, or since
+    /// it last stored a waiting entry. A voter with a hung disk still acknowledges heartbeats.
     pub(crate) fn majority_response_age(&self) -> Option<Duration> {
         let voters = self.network.peers.voters();
         let others = voters.iter().filter(|&&id| id != self.options.node_id);
@@ -49,8 +58,19 @@ impl RaftNode {
         // Together with this node, half of the voters (rounded down) form a majority.
         match voters.len() / 2 {
             0 => Some(Duration::ZERO),
-            needed => ages.get(needed - 1).copied(),
+            needed => ages.get(needed - 1).map(|age| self.measure_commit_stall().max(*age)),
         }
+    }
+
+    /// For how long the same entry has been seen waiting for its commit.
+    fn measure_commit_stall(&self) -> Duration {
+        let mut stall = self.upkeep.commit_stall.lock();
+        let awaited = self.consensus.find_uncommitted();
+        let now = self.upkeep.clock.monotonic();
+        stall.take_if(|stall| Some(stall.entry) != awaited);
+        awaited.map_or(Duration::ZERO, |entry| {
+            now.saturating_sub(stall.get_or_insert(CommitStall { entry, since: now }).since)
+        })
     }
 
     /// Whether this node is the leader and has a quorum.

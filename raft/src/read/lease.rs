@@ -11,8 +11,8 @@
 //! only if this node has applied it or has told another node that it is committed, and a read waits
 //! for both.
 //!
-//! openraft's own lease is not used. A follower forgets it when it restarts or learns of a higher
-//! term, and it depends on settings that can differ between nodes.
+//! openraft's own lease is not used. A follower forgets it when it learns of a higher term, and it
+//! depends on settings that can differ between nodes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -18,7 +18,6 @@ use super::sole_voter::SoleVoter;
 use super::voter_check::{Voter, VoterCheck};
 use crate::base::error::Error;
 use crate::leadership::Leadership;
-use crate::network::HeartbeatRounds;
 use crate::network::peers::Peers;
 use crate::storage::Raft;
 
@@ -54,11 +53,9 @@ impl LeaderReads {
         raft: Raft,
         sole_voter: SoleVoter,
         voter_check: VoterCheck,
-        heartbeat_rounds: HeartbeatRounds,
         round_timeout: Duration,
     ) -> Self {
-        let heartbeats =
-            HeartbeatCheck { raft, silent: watch::Sender::new(false), rounds: heartbeat_rounds };
+        let heartbeats = HeartbeatCheck { raft, silent: watch::Sender::new(false) };
         let checks = Arc::new((sole_voter.clone(), voter_check.clone(), heartbeats.clone()));
         let rounds = SharedRounds::start(move || {
             let checks = checks.clone();
@@ -172,14 +169,12 @@ struct HeartbeatCheck {
     /// True while this leader has suspended its heartbeats (`upkeep/silence.rs`). Rounds that need
     /// heartbeats wait.
     silent: watch::Sender<bool>,
-    rounds: HeartbeatRounds,
 }
 
 impl HeartbeatCheck {
     async fn request_read_point(&self) -> Result<ReadPoint, Error> {
         // An error means that the node is stopping, which Raft also reports.
         drop(self.silent.subscribe().wait_for(|silent| !silent).await);
-        let _round = self.rounds.begin();
         let linearizer = self
             .raft
             .get_read_linearizer(ReadPolicy::ReadIndex)

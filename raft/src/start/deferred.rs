@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt};
 
+use super::apply_backlog::wait_for_small_backlog;
 use crate::base::runtime::spawn::{Spawner, run_blocking};
 use crate::base::types::{Vote, no_leader_vote};
 use crate::network::{
@@ -13,12 +14,13 @@ use crate::network::{
     VoteResult,
 };
 use crate::storage::Raft;
+use crate::storage::log::LogStore;
 use crate::storage::snapshot::{Snapshot, SnapshotStore};
 
 /// Raft, once it runs.
 #[derive(Default)]
 pub(crate) struct DeferredConsensus {
-    raft: OnceLock<Raft>,
+    running: OnceLock<Arc<(Raft, LogStore)>>,
     /// Set while the node waits for a snapshot.
     repair: tokio::sync::Mutex<Option<SnapshotSink>>,
 }
@@ -31,8 +33,8 @@ pub(crate) struct SnapshotSink {
 
 impl DeferredConsensus {
     /// Attaches Raft once it is running.
-    pub(crate) fn set(&self, raft: Raft) {
-        drop(self.raft.set(raft));
+    pub(crate) fn set(&self, raft: Raft, log: LogStore) {
+        drop(self.running.set(Arc::new((raft, log))));
     }
 
     /// Starts or stops accepting snapshots. Waits for a snapshot that is being stored.
@@ -41,7 +43,7 @@ impl DeferredConsensus {
     }
 
     fn get(&self) -> Result<&Raft, RaftStopped> {
-        self.raft.get().ok_or(RaftStopped::Stopped)
+        self.running.get().map(|running| &running.0).ok_or(RaftStopped::Stopped)
     }
 }
 
@@ -50,10 +52,15 @@ impl Consensus for DeferredConsensus {
         &self,
         requests: BoxStream<'static, Append>,
     ) -> BoxStream<'static, Result<AppendResult, RaftStopped>> {
-        match self.get() {
-            Ok(raft) => Consensus::append_stream(raft, requests),
-            Err(stopped) => stream::iter([Err(stopped)]).boxed(),
-        }
+        let Some(running) = self.running.get() else {
+            return stream::iter([Err(RaftStopped::Stopped)]).boxed();
+        };
+        let state = (requests, running.clone());
+        let paced = stream::unfold(state, |(mut requests, running)| async move {
+            wait_for_small_backlog(&running.0, &running.1).await;
+            Some((requests.next().await?, (requests, running)))
+        });
+        Consensus::append_stream(&running.0, paced.boxed())
     }
 
     fn append_once(&self, request: Append) -> BoxFuture<'_, Result<AppendResult, RaftStopped>> {

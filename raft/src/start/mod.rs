@@ -1,6 +1,7 @@
 //! Node startup: resuming with existing data, joining a cluster, founding one, or recovering from
 //! data loss.
 
+mod apply_backlog;
 pub(crate) mod bootstrap;
 pub(crate) mod deferred;
 pub(crate) mod disaster_recovery;
@@ -434,7 +435,7 @@ impl StartingNode {
             run_consensus(&**spawner, raft).await.map_err(|e| StartError::Raft(e.to_string()))?;
         peers.attach(raft.clone());
         fence_when_raft_stops(&raft, fence.clone(), port.stop.clone());
-        port.consensus.set(raft.clone());
+        port.consensus.set(raft.clone(), log.clone());
         Ok(RunningRaft { raft, applied, revision, catalog, collections })
     }
 
@@ -459,11 +460,10 @@ impl StartingNode {
             VoterCheck::new(node_id, raft.clone(), peers.clone(), log.clone(), announced_commit);
         // Runs on the consensus thread, where most of its requests arrive from other nodes.
         let leader_reads = {
-            let rounds = self.network.heartbeat_rounds.clone();
             let (raft, sole_voter) =
                 (raft.clone(), SoleVoter::new(node_id, raft.clone(), peers.clone(), log.clone()));
             run_consensus(&**spawner, async move {
-                LeaderReads::start(raft, sole_voter, voter_check, rounds, round_timeout)
+                LeaderReads::start(raft, sole_voter, voter_check, round_timeout)
             })
             .await
         };
@@ -581,6 +581,7 @@ impl StartingNode {
                 settings: SettingsMonitor::default(),
                 commit_reports: Mutex::default(),
                 last_quorum: Mutex::default(),
+                commit_stall: Mutex::default(),
                 lag_clock: Mutex::default(),
                 lag_samples: Mutex::default(),
                 recovered: watch::Sender::new(false),

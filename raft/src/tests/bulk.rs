@@ -1,11 +1,13 @@
 //! Bulk commands running concurrently with small ones.
 
+use std::sync::atomic::Ordering;
+
 use aerodb_proto as proto;
 use futures::future::join_all;
 use proto::command::Op;
 
-use super::group::RaftGroup;
-use super::{create, insert};
+use super::group::{RaftGroup, until};
+use super::{create, insert, insert_fields};
 
 const BATCHES: usize = 8;
 const ROUNDS_MAX: usize = 10;
@@ -39,4 +41,27 @@ async fn small_writes_pass_the_batches_of_an_import() {
         }
     }
     panic!("the small write waited for all batches");
+}
+
+/// openraft holds all committed entries in memory until they are applied.
+#[tokio::test(flavor = "multi_thread")]
+async fn follower_that_cannot_apply_stops_accepting_entries() {
+    const MIB: usize = 1 << 20;
+    let group = RaftGroup::start(3, |_| ()).await;
+    let leader_id = group.leader().await.leader.unwrap();
+    let (leader, follower) = (group.node(leader_id), group.node(group.others(leader_id)[0]));
+    leader.write(create()).await;
+
+    follower.disk.stalls_state.store(true, Ordering::Relaxed);
+    let fields = format!(r#"{{"text":"{}"}}"#, "x".repeat(MIB / 2));
+    for id in 0..200 {
+        leader.write(insert_fields(&id.to_string(), &fields)).await;
+    }
+    let accepted_bytes = follower.node.storage.log.bytes_between(0, u64::MAX).await.unwrap();
+    follower.disk.stalls_state.store(false, Ordering::Relaxed);
+    assert!(accepted_bytes < 85 * MIB as u64, "{accepted_bytes}");
+
+    let last = leader.node.consensus.last_index();
+    let has_applied = || (follower.node.storage.applied.borrow().index >= last).then_some(());
+    until("the follower to catch up", has_applied).await;
 }

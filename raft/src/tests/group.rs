@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -402,6 +402,8 @@ pub(super) struct FaultyDisk {
     pub(super) sync_ms: AtomicU64,
     /// The number of background errors that the store reports.
     pub(super) background_errors: AtomicU64,
+    /// Blocks the writes of the state, but not those of the log.
+    pub(super) stalls_state: AtomicBool,
 }
 
 /// RocksDB on a faulty disk.
@@ -412,7 +414,12 @@ struct FaultyEnv {
 
 impl StoreEnv for FaultyEnv {
     fn open(&self, dir: &std::path::Path, spec: &StoreOptions) -> kv::Result<Arc<dyn KvStore>> {
-        Ok(Arc::new(SlowStore { store: self.env.open(dir, spec)?, disk: self.disk.clone() }))
+        let is_state = dir.iter().any(|name| name == "state");
+        Ok(Arc::new(SlowStore {
+            store: self.env.open(dir, spec)?,
+            disk: self.disk.clone(),
+            is_state,
+        }))
     }
 
     fn open_read_only(
@@ -448,6 +455,13 @@ impl StoreEnv for FaultyEnv {
 struct SlowStore {
     store: Arc<dyn KvStore>,
     disk: Arc<FaultyDisk>,
+    is_state: bool,
+}
+
+impl SlowStore {
+    fn is_blocked(&self) -> bool {
+        self.is_state && self.disk.stalls_state.load(Ordering::Relaxed)
+    }
 }
 
 impl KvStore for SlowStore {
@@ -462,6 +476,9 @@ impl KvStore for SlowStore {
     fn write(&self, batch: WriteBatch, sync: bool) -> kv::Result<()> {
         if sync {
             std::thread::sleep(Duration::from_millis(self.disk.sync_ms.load(Ordering::Relaxed)));
+        }
+        while self.is_blocked() {
+            std::thread::sleep(Duration::from_millis(10));
         }
         self.store.write(batch, sync)
     }
@@ -495,7 +512,7 @@ impl KvStore for SlowStore {
     }
 
     fn is_stalled(&self) -> bool {
-        self.store.is_stalled()
+        self.is_blocked() || self.store.is_stalled()
     }
 
     fn background_errors(&self) -> u64 {

@@ -1,8 +1,11 @@
 //! Members that restart at another peer address.
 
+use openraft::storage::{RaftLogReader, RaftLogStorage};
+
 use super::create;
 use super::group::{RaftGroup, until};
 use crate::Options;
+use crate::base::types::Payload;
 
 fn set_port(options: &mut Options, port: u16) {
     options.peer_addr = format!("node-{}:{port}", options.node_id);
@@ -28,4 +31,26 @@ async fn moved_node_can_lose_its_disk_and_move_back() {
     wait_ready(&group, 2).await;
     group.stop(3).await;
     group.node(2).write(create()).await;
+}
+
+/// Otherwise, the other voter of two need not know of a third, and could be elected without the
+/// writes that the first and the third have acknowledged.
+#[tokio::test(flavor = "multi_thread")]
+async fn one_voter_leaves_and_returns_through_joint_consensus() {
+    let mut group = RaftGroup::start(3, |_| {}).await;
+    group.restart(2, |options| set_port(options, 2)).await;
+    wait_ready(&group, 2).await;
+    group.node(1).write(create()).await;
+
+    let mut log = group.node(1).node.storage.log.clone();
+    let entries = log.get_log_reader().await.try_get_log_entries(..).await.unwrap();
+    let mut voter_sets = Vec::new();
+    for entry in entries {
+        if let Payload::Membership(membership) = entry.payload {
+            let sets = membership.get_joint_config().iter();
+            voter_sets.push(sets.map(|voters| voters.len()).collect::<Vec<_>>());
+        }
+    }
+    voter_sets.dedup();
+    assert_eq!(voter_sets[..4], [vec![3], vec![3, 2], vec![2], vec![2, 3]]);
 }

@@ -1,6 +1,6 @@
 //! The behavior and status of nodes after quorum loss.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -41,7 +41,7 @@ async fn leader_without_a_majority_lets_the_others_elect_one() {
     group.leader_after(before.term).await;
 }
 
-/// Followers acknowledge no heartbeat while they flush, which takes seconds for a large entry.
+/// A large entry takes seconds to flush. The quorum counts as lost meanwhile, as with hung disks.
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_keeps_its_term_while_all_followers_flush_slowly() {
     let group = RaftGroup::start(3, |options| {
@@ -60,8 +60,10 @@ async fn leader_keeps_its_term_while_all_followers_flush_slowly() {
         }
     };
     set_flush_time(leader.node.quorum_age_max() * 2);
+    let has_lost_quorum = AtomicBool::new(false);
     let suspension = until("the write", || {
         if !leader.node.leads_majority() {
+            has_lost_quorum.store(true, Ordering::Relaxed);
             // Only the flush in progress is slow.
             set_flush_time(Duration::ZERO);
         }
@@ -71,6 +73,7 @@ async fn leader_keeps_its_term_while_all_followers_flush_slowly() {
         () = suspension => panic!("the leader suspended its heartbeats"),
         _ = leader.write(insert("slow")) => {}
     }
+    assert!(has_lost_quorum.load(Ordering::Relaxed));
     assert_eq!(group.leader().await, before);
 }
 

@@ -7,9 +7,9 @@
 //! as soon as the lease expires, so one late round of heartbeat responses, as on a busy machine,
 //! would cause an election. This module waits until the quorum counts as lost.
 //!
-//! A follower acknowledges a heartbeat only after it has flushed all earlier entries, so one that
-//! is writing a large entry seems unreachable. The leader therefore asks the voters directly before
-//! it suspends heartbeats. This confirms no read and extends no lease.
+//! The quorum also counts as lost while no entry commits, as when followers write a large one. The
+//! leader therefore asks the voters directly before it suspends heartbeats. This confirms no read
+//! and extends no lease.
 
 use std::sync::Arc;
 use std::time::Duration;

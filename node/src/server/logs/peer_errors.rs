@@ -1,6 +1,6 @@
 //! Rate-limits openraft's log lines about failed requests to peers.
 //!
-//! openraft logs every failed heartbeat, append and vote request: about eight lines per second for
+//! openraft logs every failed append and vote request, which makes several lines per second for
 //! one dead peer. The `peer_unreachable` event reports the outage instead. If requests keep
 //! failing, one of these lines is logged occasionally, because it contains the underlying error.
 
@@ -23,9 +23,8 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(600);
 /// A series of failures ends after this long without one.
 const SERIES_GAP_MAX: Duration = Duration::from_secs(30);
 /// Fragments of openraft's messages about a request that did not reach a peer or timed out.
-const FAILED_REQUEST_MESSAGES: [&str; 7] = [
-    "failed to send a heartbeat",
-    "heartbeat stream returned no response",
+const FAILED_REQUEST_MESSAGES: [&str; 6] = [
+    "heartbeat failed",
     "recv RPCError",
     "while requesting",
     "Unreachable node",

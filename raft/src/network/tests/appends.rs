@@ -98,23 +98,6 @@ async fn entries_replace_commit_notices_and_the_last_notice_arrives() {
     }
 }
 
-/// openraft would take the first acknowledgment as proof that the node has received the notice.
-#[tokio::test]
-async fn acknowledgment_before_a_notice_does_not_confirm_a_read() {
-    for (is_reading, expected) in [(false, &[0, 1, 1][..]), (true, &[0, 1])] {
-        let server = TestPeerServer::start(FakeRaft::default()).await;
-        server.raft.answers_after.store(3, Ordering::SeqCst);
-        let mut network = network();
-        let mut node = network.new_client(NODE, &server.peer()).await;
-        let _round = is_reading.then(|| network.heartbeat_rounds.begin());
-        let notice = Append { entries: Vec::new(), ..append(2, 1) };
-        let input = stream::iter([append(0, 1), append(1, 1), notice]);
-        let answers = node.stream_append(input, soft_ttl(5000)).await.unwrap();
-        let matched = answers.map(|answer| answer.unwrap().unwrap().unwrap().index());
-        assert_eq!(matched.collect::<Vec<_>>().await, expected);
-    }
-}
-
 #[tokio::test]
 async fn append_requests_in_flight_are_bounded() {
     let server = TestPeerServer::start(FakeRaft::default()).await;

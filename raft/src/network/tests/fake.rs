@@ -328,7 +328,6 @@ impl TestPeerServer {
 pub(super) fn options() -> NetworkOptions {
     NetworkOptions {
         append_stall_timeout: Duration::from_millis(300),
-        notice_gap_max: Duration::from_secs(60),
         snapshot_idle_timeout: Duration::from_millis(500),
         shutdown_grace: Duration::from_millis(200),
         ..NetworkOptions::default()

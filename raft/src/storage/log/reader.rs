@@ -68,7 +68,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
         Ok(self.shared.read(request).await?)
     }
 
-    /// Reads in batches, so that replaying a long log takes the memory of one batch.
+    /// Reads in batches of limited size.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,

@@ -4,4 +4,5 @@
 
 pub mod places;
 pub mod text;
+pub mod unicode17;
 pub mod vectors;

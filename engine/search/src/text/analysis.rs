@@ -19,6 +19,7 @@ use super::language::TextLanguage;
 use super::term::{COMPOUND_LETTERS_MIN, PART_LETTERS_MIN, compound_part, whole_form};
 use super::version::TokenizerVersion;
 use super::{accents, fold, postgres, punctuation};
+use crate::unicode17;
 
 /// Longer words are truncated to this many characters.
 const WORD_LETTERS_MAX: usize = 64;
@@ -251,14 +252,14 @@ impl TextAnalysis {
         let knows_punctuation = self.version >= TokenizerVersion::V2;
         let is_apostrophe = |letter: char| knows_punctuation && punctuation::is_apostrophe(letter);
         // A combining mark that follows no letter belongs to a symbol, such as an emoji.
-        let starts = |letter: char| letter.is_alphanumeric() && !is_apostrophe(letter);
+        let starts = |letter: char| unicode17::is_alphanumeric(letter) && !is_apostrophe(letter);
         let start = from + text[from..].find(starts)?;
         let rest = &text[start..];
         let is_run = rest.starts_with(fold::is_unseparated);
         let ends = |letter: char| {
             !fold::is_word_character(letter)
                 || is_apostrophe(letter)
-                || (letter.is_alphanumeric() && fold::is_unseparated(letter) != is_run)
+                || (unicode17::is_alphanumeric(letter) && fold::is_unseparated(letter) != is_run)
         };
         let mut length = rest.find(ends).unwrap_or(rest.len());
         if knows_punctuation && !is_run {
@@ -520,7 +521,6 @@ mod tests {
         let texts = "Générations of boats were sailing happily; organisations' agreements: Straßen, Häuser, \
             ходили книгами, niños corriendo, 東京都庁へ行く, الكتاب, évidemment ﬁnally İzmir";
         // Other tables know more letters: texts with those would get other words.
-        assert_eq!(char::UNICODE_VERSION, (17, 0, 0), "a new compiler: keep the old tables beside");
         let folding = unicode_normalization::UNICODE_VERSION;
         assert_eq!(folding, (18, 0, 0), "a new unicode-normalization: keep the old one beside");
         let mut digest = 0xcbf2_9ce4_8422_2325_u64;

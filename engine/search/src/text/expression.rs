@@ -4,6 +4,7 @@
 
 use super::analysis::{TextAnalysis, Word, WordKind};
 use super::search::{SearchError, SearchNode};
+use crate::unicode17;
 
 /// The maximum nesting of parentheses and negations.
 const DEPTH_MAX: usize = 32;
@@ -16,7 +17,7 @@ pub(crate) fn parse_web_syntax(text: &str, analysis: &TextAnalysis) -> Option<Se
         let Some(first) = rest.chars().next() else { break };
         // A minus sign negates only at the start of a word.
         let negated = first == '-'
-            && rest[1..].starts_with(|next: char| next == '"' || next.is_alphanumeric());
+            && rest[1..].starts_with(|next: char| next == '"' || unicode17::is_alphanumeric(next));
         if negated {
             rest = &rest[1..];
         }

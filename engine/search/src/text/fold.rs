@@ -1,5 +1,6 @@
 //! Folds case, accents and ligatures for comparison.
 
+use crate::unicode17;
 use unicode_normalization::UnicodeNormalization;
 
 /// Converts `text` to lowercase and NFKC form, and keeps its accents.
@@ -7,7 +8,7 @@ pub(crate) fn lower_case(text: &str) -> String {
     if text.is_ascii() {
         return text.to_ascii_lowercase();
     }
-    text.chars().flat_map(char::to_lowercase).nfkc().collect()
+    text.chars().flat_map(unicode17::lowercase).nfkc().collect()
 }
 
 /// Replaces compatibility characters, such as `𝐀` and `♯`, with their plain equivalents. Some of
@@ -62,7 +63,7 @@ pub(crate) fn is_unseparated(letter: char) -> bool {
 
 /// Whether the character is a letter, digit or combining mark.
 pub(crate) fn is_word_character(letter: char) -> bool {
-    letter.is_alphanumeric() || unicode_normalization::char::is_combining_mark(letter)
+    unicode17::is_alphanumeric(letter) || unicode_normalization::char::is_combining_mark(letter)
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! depend on these character sets, so changing them requires a new version.
 
 use super::fold;
+use crate::unicode17;
 
 /// Whether `character` is used as an apostrophe. Unicode classifies two of these as letters.
 pub(super) fn is_apostrophe(character: char) -> bool {
@@ -39,12 +40,12 @@ pub(super) fn name_suffix_bytes(word: &str, rest: &str) -> usize {
     const PLUS: [char; 2] = ['+', '\u{ff0b}'];
     const SHARP: [char; 3] = ['#', '\u{266f}', '\u{ff03}'];
     let mut letters = word.chars();
-    if !letters.next().is_some_and(char::is_alphabetic) || letters.next().is_some() {
+    if !letters.next().is_some_and(unicode17::is_alphabetic) || letters.next().is_some() {
         return 0;
     }
     let after = rest.strip_prefix(SHARP).or_else(|| rest.strip_prefix(PLUS)?.strip_prefix(PLUS));
     // In `/a#top`, the sign separates two words.
-    let continues_word = |next: char| next.is_alphabetic() && !fold::is_unseparated(next);
+    let continues_word = |next: char| unicode17::is_alphabetic(next) && !fold::is_unseparated(next);
     let after = after.filter(|after| !after.starts_with(continues_word));
     after.map_or(0, |after| rest.len() - after.len())
 }

@@ -7,6 +7,8 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
+use aerodb_search::unicode17;
+
 use super::FunctionRegistry;
 use super::text::strings::hash_text;
 use crate::value::SqlValue::*;
@@ -173,7 +175,7 @@ fn hash_value(value: &SqlValue) -> i64 {
         Numeric(_) => hash_decimal(&value.to_string()),
         Bytes(bytes) => hash_text(bytes, SEED),
         Uuid(bytes) => hash_text(bytes, SEED),
-        Citext(text) => hash_text(text.to_lowercase().as_bytes(), SEED),
+        Citext(text) => hash_text(unicode17::lowercase_text(text).as_bytes(), SEED),
         Structured(structured) => hash_structured(value, structured),
         Interval(interval) => {
             let days = i64::from(interval.months) * 30 + i64::from(interval.days);

@@ -4,6 +4,8 @@
 use std::hash::{Hash, Hasher};
 use std::mem::discriminant;
 
+use aerodb_search::unicode17;
+
 use crate::value::{JsonValue, SqlValue};
 
 fn hash_float(number: f64, state: &mut impl Hasher) {
@@ -26,7 +28,7 @@ impl Hash for SqlValue {
             Self::Numeric(number) => number.hash(state),
             Self::Text(text) => text.hash(state),
             Self::Citext(text) => {
-                text.chars().flat_map(char::to_lowercase).for_each(|it| it.hash(state));
+                text.chars().flat_map(unicode17::lowercase).for_each(|it| it.hash(state));
                 // End with a non-character, so that the keys `(ab, c)` and `(a, bc)` differ.
                 state.write_u32(u32::MAX);
             }

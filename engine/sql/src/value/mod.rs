@@ -26,6 +26,8 @@ pub(crate) mod text_query;
 pub(crate) mod types;
 pub mod wire;
 
+use aerodb_search::unicode17;
+
 use std::cmp::Ordering;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -294,9 +296,10 @@ impl Ord for SqlValue {
             (Int(a), Int(b)) | (Date(a), Date(b)) | (Time(a), Time(b)) => a.cmp(b),
             (Timestamp(a), Timestamp(b)) | (TimestampTz(a), TimestampTz(b)) => a.cmp(b),
             (Text(a), Text(b)) => a.cmp(b),
-            (Citext(a), Citext(b)) => {
-                a.chars().flat_map(char::to_lowercase).cmp(b.chars().flat_map(char::to_lowercase))
-            }
+            (Citext(a), Citext(b)) => a
+                .chars()
+                .flat_map(unicode17::lowercase)
+                .cmp(b.chars().flat_map(unicode17::lowercase)),
             (Uuid(a), Uuid(b)) => a.cmp(b),
             (Bool(a), Bool(b)) => a.cmp(b),
             (Null, _) | (_, Null) => self.is_null().cmp(&other.is_null()),

@@ -4,6 +4,7 @@
 //! SQL scans and `$typed` tests use hints only to skip documents, and still evaluate the comparison
 //! itself.
 
+use aerodb_search::unicode17;
 use aerodb_sql::{ScanFunction, ScanOperator, SqlType, SqlValue};
 
 use super::ValueSet;
@@ -74,7 +75,7 @@ fn describe_equality(functions: &[ScanFunction], values: &[SqlValue]) -> Option<
     let read = |value: &SqlValue| match value {
         SqlValue::Text(text) if !is_citext => Some(text.to_string()),
         SqlValue::Citext(text) if is_citext => {
-            Some(text.chars().flat_map(char::to_lowercase).collect())
+            Some(text.chars().flat_map(unicode17::lowercase).collect())
         }
         _ => None,
     };

@@ -2,6 +2,7 @@
 //! instead of the stored strings, so a released function must never change.
 
 use aerodb_proto::Index;
+use aerodb_search::unicode17;
 use aerodb_sql::{SqlType, SqlValue};
 
 use super::IndexedField;
@@ -166,8 +167,8 @@ pub(crate) fn apply_key_functions(functions: &[KeyFunction], value: &Value) -> O
     let apply = |text: String, function: &KeyFunction| match function {
         KeyFunction::Lower if is_ascii => text.to_ascii_lowercase(),
         KeyFunction::Upper if is_ascii => text.to_ascii_uppercase(),
-        KeyFunction::Lower => text.to_lowercase(),
-        KeyFunction::Upper => text.to_uppercase(),
+        KeyFunction::Lower => unicode17::lowercase_text(&text),
+        KeyFunction::Upper => unicode17::uppercase_text(&text),
         KeyFunction::Trim => text.trim_matches(' ').to_owned(),
         KeyFunction::Shorten => normalize_and_truncate(&text),
         KeyFunction::Interval => match SqlValue::parse(&text, &SqlType::Interval) {

@@ -2,6 +2,8 @@
 //! to fields with functions, such as `email.$lower`, and to *hints*, the necessary conditions that
 //! are derived from SQL comparisons.
 
+use aerodb_search::unicode17;
+
 use super::bounds::{self, IntervalSet, KeyInterval};
 use super::functions::{KeyFunction, TextTransform, normalize_and_truncate};
 use super::{CompiledIndex, EntryRoles, IndexedField, encode};
@@ -145,11 +147,15 @@ impl IndexedField {
     fn add_keys(&self, result: &str, mut is_prefix: bool, intervals: &mut IntervalSet) {
         let has = |function| self.functions.contains(&function);
         let result: String = if has(KeyFunction::Lower) {
-            result.chars().filter_map(|it| it.to_lowercase().next()).collect()
+            result.chars().filter_map(|it| unicode17::lowercase(it).next()).collect()
         } else {
             result.to_owned()
         };
-        let mut key = if has(KeyFunction::Upper) { result.to_uppercase() } else { result.clone() };
+        let mut key = if has(KeyFunction::Upper) {
+            unicode17::uppercase_text(&result)
+        } else {
+            result.clone()
+        };
         if has(KeyFunction::Shorten) {
             key = normalize_and_truncate(&key);
         } else if has(KeyFunction::Lower) {

@@ -13,6 +13,7 @@
 use std::cmp::Reverse;
 
 use aerodb_search::text::WordWeight;
+use aerodb_search::unicode17;
 use regex_syntax::hir::{Class, Hir, HirKind};
 
 use super::{EntryRange, EntryRole, IndexEntries, collect_strings_at};
@@ -41,8 +42,8 @@ fn fold(character: char) -> u8 {
     if character.is_ascii() {
         return (character as u8).to_ascii_lowercase().max(1);
     }
-    let lower = |it: char| it.to_lowercase().next().unwrap_or(it);
-    let folded = lower(lower(character).to_uppercase().next().unwrap_or(character));
+    let lower = |it: char| unicode17::lowercase(it).next().unwrap_or(it);
+    let folded = lower(unicode17::uppercase(lower(character)).next().unwrap_or(character));
     if folded.is_ascii() { folded as u8 } else { 0x80 + (u32::from(folded) % 127) as u8 }
 }
 
@@ -173,7 +174,9 @@ mod tests {
     #[test]
     fn all_cases_of_a_character_fold_alike() {
         for character in '\0'..'\u{20000}' {
-            let cases = character.to_lowercase().take(1).chain(character.to_uppercase().take(1));
+            let cases = unicode17::lowercase(character)
+                .take(1)
+                .chain(unicode17::uppercase(character).take(1));
             for other in cases {
                 assert_eq!(fold(other), fold(character), "{character:?}");
             }

@@ -12,6 +12,7 @@ use super::finnish::stem_finnish;
 use super::stop_words::list_stop_words;
 use super::tokens::TokenKind;
 use crate::text::TextLanguage;
+use crate::unicode17;
 
 /// PostgreSQL does not stem a longer token.
 const STEMMED_BYTES_MAX: usize = 1_000;
@@ -28,7 +29,7 @@ pub(super) fn find_lexeme(language: TextLanguage, token: &str, kind: TokenKind) 
         _ => language,
     };
     // Lowercase as the C library does: one character for each character, regardless of context.
-    let word: String = token.chars().filter_map(|it| it.to_lowercase().next()).collect();
+    let word: String = token.chars().filter_map(|it| unicode17::lowercase(it).next()).collect();
     let Some(algorithm) = language.algorithm().filter(|_| token.len() <= STEMMED_BYTES_MAX) else {
         return Some(word);
     };

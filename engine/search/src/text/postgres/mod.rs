@@ -31,6 +31,7 @@ pub use ranking::RankOptions;
 pub use vector::TextVector;
 
 use super::analysis::{Word, WordKind};
+use crate::unicode17;
 
 /// Receives the work of a computation in small units, and returns an error to abort it.
 pub type WorkCharge<'c, E> = &'c mut dyn FnMut(usize) -> Result<(), E>;
@@ -41,6 +42,7 @@ const TERM_CHARS_MAX: usize = 64;
 /// Converts a lexeme to the [`Word`] that indexes, ranking and excerpts use. `form` is the token as
 /// it appears in the text.
 pub(super) fn convert_to_word(form: &str, lexeme: &str) -> Word {
-    let (form, stem) = (form.to_lowercase(), lexeme.chars().take(TERM_CHARS_MAX).collect());
+    let (form, stem) =
+        (unicode17::lowercase_text(form), lexeme.chars().take(TERM_CHARS_MAX).collect());
     Word { kind: WordKind::Single, form, stem, plain_stem: None, joined: Vec::new() }
 }

@@ -4,6 +4,7 @@
 //! URL are followed by their parts. XML tags and entities, the contents of scripts and styles, and
 //! the protocol of a URL yield no lexemes.
 
+use crate::unicode17;
 use std::ops::Range;
 
 use unicode_normalization::char::is_combining_mark;
@@ -62,7 +63,8 @@ fn is_letter(character: char) -> bool {
         0xff10,
     ];
     let is_digit = || ZEROS.iter().any(|zero| (*zero..zero + 10).contains(&u32::from(character)));
-    character.is_alphabetic() || (!character.is_ascii() && character.is_numeric() && is_digit())
+    unicode17::is_alphabetic(character)
+        || (!character.is_ascii() && character.is_numeric() && is_digit())
 }
 
 /// `iswspace` of the C library, which excludes no-break spaces.

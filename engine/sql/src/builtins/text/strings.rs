@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
+use aerodb_search::unicode17;
+
 use crate::base::quoting::{quote_ident, quote_string};
 use crate::base::sqlstate::{INVALID_PARAMETER_VALUE, NULL_VALUE_NOT_ALLOWED};
 use crate::base::{SqlResult, sqlstate};
@@ -48,12 +50,12 @@ pub(in crate::builtins) fn change_case(character: char, is_upper: bool) -> char 
             character.to_ascii_lowercase()
         };
     }
-    let mut upper = character.to_uppercase();
+    let mut upper = unicode17::uppercase(character);
     // Keep a character whose upper case has several characters, such as `ß`.
     let mapped = if is_upper {
         upper.next().filter(|_| upper.next().is_none())
     } else {
-        character.to_lowercase().next()
+        unicode17::lowercase(character).next()
     };
     mapped.unwrap_or(character)
 }

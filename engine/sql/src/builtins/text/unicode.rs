@@ -3,6 +3,8 @@
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_public_assigned;
 
+use aerodb_search::unicode17;
+
 use crate::base::SqlResult;
 use crate::base::sqlstate::{INVALID_PARAMETER_VALUE, SYNTAX_ERROR};
 use crate::builtins::{CallContext, FunctionRegistry};
@@ -29,13 +31,13 @@ fn fold_case(text: &str) -> String {
     let mut folded = String::with_capacity(text.len());
     for character in text.chars() {
         // The round trip through upper case expands characters: `ẞ`, `ß`, `SS`, `ss`.
-        let upper = character.to_lowercase().flat_map(char::to_uppercase);
+        let upper = unicode17::lowercase(character).flat_map(unicode17::uppercase);
         match character {
             // The Turkish dotless i would come back as a plain `i`.
             'ı' => folded.push(character),
             // Cherokee folds to its capitals.
             '\u{13a0}'..='\u{13fd}' | '\u{ab70}'..='\u{abbf}' => folded.extend(upper),
-            _ => folded.extend(upper.flat_map(char::to_lowercase)),
+            _ => folded.extend(upper.flat_map(unicode17::lowercase)),
         }
     }
     folded

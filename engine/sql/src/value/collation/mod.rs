@@ -11,6 +11,8 @@ use std::cmp::Ordering;
 use icu_collator::{Collator, CollatorBorrowed};
 use unicode_normalization::char::is_combining_mark;
 
+use aerodb_search::unicode17;
+
 use crate::value::{DeclaredType, SqlType, SqlValue, TextOrder};
 
 /// The leading bytes of a string that an index from before feature level 10 collates.
@@ -183,7 +185,7 @@ impl SqlValue {
             }
             (Self::Citext(a), Self::Citext(b)) => {
                 let fold =
-                    |text: &str| text.chars().flat_map(char::to_lowercase).collect::<String>();
+                    |text: &str| text.chars().flat_map(unicode17::lowercase).collect::<String>();
                 collate_text(&fold(a), &fold(b)).then_with(|| self.cmp(other))
             }
             (Self::Array(_), Self::Array(_))

@@ -2,6 +2,8 @@
 //! key is a prefix of another, so keys can be concatenated and inverted. They are never stored
 //! beyond a statement.
 
+use aerodb_search::unicode17;
+
 use crate::value::declared::read_char_byte;
 use crate::value::{ExactDecimal, JsonOrder, JsonValue, SqlValue, TextOrder, build_sort_key};
 
@@ -156,7 +158,7 @@ impl SqlValue {
             Self::Numeric(number) => write_decimal(number, key),
             Self::Text(text) => write_text(text, order, key),
             Self::Citext(text) => {
-                let folded: String = text.chars().flat_map(char::to_lowercase).collect();
+                let folded: String = text.chars().flat_map(unicode17::lowercase).collect();
                 write_text(&folded, default_order, key);
             }
             Self::Bytes(bytes) => write_bytes(bytes, key),

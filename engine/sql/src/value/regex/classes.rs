@@ -4,6 +4,8 @@ use std::sync::OnceLock;
 
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 
+use aerodb_search::unicode17;
+
 use super::tree::RegexOptions;
 
 /// The name and the members of each class, in the bracket syntax of the `regex` crate. The first
@@ -107,9 +109,9 @@ impl NamedClass {
 
 /// `character` in lower and in upper case, where those are single characters.
 pub(super) fn list_cases(character: char) -> [char; 2] {
-    let mut upper = character.to_uppercase();
+    let mut upper = unicode17::uppercase(character);
     let upper = if upper.len() == 1 { upper.next() } else { None };
-    [character.to_lowercase().next(), upper].map(|it| it.unwrap_or(character))
+    [unicode17::lowercase(character).next(), upper].map(|it| it.unwrap_or(character))
 }
 
 /// The members of a set as they are written.

@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 
 use aerodb_proto::Collection;
+use aerodb_search::unicode17;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::differences::PastCollection;
@@ -68,7 +69,7 @@ impl KeySide<'_> {
                         parse_integer_id(id).map_or(Value::Null, Value::Int)
                     }
                     Some(Value::String(text)) if column.sql_type.ends_with("citext") => {
-                        Value::String(text.to_lowercase())
+                        Value::String(unicode17::lowercase_text(text))
                     }
                     Some(other) => other.clone(),
                 };

@@ -12,9 +12,11 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#define ALLOCATOR_COUNT 8
+
 typedef void *(*Allocate)(uintptr_t, uintptr_t, uintptr_t);
 
-static Allocate originals[3];
+static Allocate originals[ALLOCATOR_COUNT];
 static _Atomic uint64_t *counter;
 
 #define WRAP(n)                                                         \
@@ -25,10 +27,16 @@ static _Atomic uint64_t *counter;
 WRAP(0)
 WRAP(1)
 WRAP(2)
+WRAP(3)
+WRAP(4)
+WRAP(5)
+WRAP(6)
+WRAP(7)
 
 static int redirect_calls(struct dl_phdr_info *binary, size_t size, void *data) {
-    const uintptr_t addresses[] = {ADDRESSES};
-    const Allocate wrappers[] = {allocate_0, allocate_1, allocate_2};
+    const uintptr_t addresses[ALLOCATOR_COUNT] = {ADDRESSES};
+    const Allocate wrappers[] = {allocate_0, allocate_1, allocate_2, allocate_3,
+                                 allocate_4, allocate_5, allocate_6, allocate_7};
     const ElfW(Phdr) *segment = binary->dlpi_phdr;
     while (segment->p_type != PT_GNU_RELRO) {
         segment++;
@@ -39,7 +47,7 @@ static int redirect_calls(struct dl_phdr_info *binary, size_t size, void *data) 
     start -= start % getpagesize();
     int status = mprotect((void *)start, end - start, PROT_READ | PROT_WRITE);
     assert(status == 0);
-    for (int n = 0; n < 3; n++) {
+    for (int n = 0; n < ALLOCATOR_COUNT; n++) {
         originals[n] = (Allocate)(binary->dlpi_addr + addresses[n]);
         int replaced = 0;
         for (Allocate *entry = (Allocate *)start; entry < (Allocate *)end; entry++) {

@@ -26,7 +26,7 @@ START_SECONDS_MAX = 60
 # The lowest sample counts, because timers and the first use of a statement also allocate.
 SAMPLES = 10
 SAMPLE_TRANSACTIONS = 40
-ALLOCATORS = re.compile(r"^(\w+) [Tt] mi_(?:malloc|zalloc|realloc)_aligned$", re.MULTILINE)
+ALLOCATORS = re.compile(r"^(\w+) [Tt] mi_(?:(?:m|z|re)alloc(?:_aligned)?|w[mz]alloc_small)$", re.MULTILINE)
 
 SCHEMA = [
     "create table branches (bid int primary key, balance int, filler char(88))",

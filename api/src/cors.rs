@@ -67,9 +67,7 @@ static EXPOSED: LazyLock<HeaderValue> = LazyLock::new(|| {
     let names = exposed().iter().map(HeaderName::as_str).collect::<Vec<_>>().join(",");
     HeaderValue::from_str(&names).unwrap_or_else(|_| HeaderValue::from_static("*"))
 });
-const VARIES: HeaderValue = HeaderValue::from_static(
-    "origin, access-control-request-method, access-control-request-headers",
-);
+const VARIES: HeaderValue = HeaderValue::from_static("origin, access-control-request-headers");
 
 /// The origins whose pages may use the API. Cheap to clone.
 #[derive(Clone)]

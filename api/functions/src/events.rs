@@ -142,7 +142,7 @@ impl CallEvent {
         let uri = format!("http://{INSIDE}{}", self.path);
         let mut request = http::Request::builder().method(self.method.as_str()).uri(uri);
         for (name, value) in &self.headers {
-            let parsed = (HeaderName::try_from(name), HeaderValue::from_str(value));
+            let parsed = (HeaderName::try_from(name), HeaderValue::from_bytes(value.as_bytes()));
             if let (Ok(name), Ok(value)) = parsed {
                 request = request.header(name, value);
             }

@@ -141,8 +141,8 @@ impl ReplacedCredentials {
         for value in request.headers.values_mut() {
             let text = String::from_utf8_lossy(value.as_bytes());
             if self.occurs_in(&text) {
-                *value =
-                    HeaderValue::try_from(self.replace_in(&text)).map_err(Problem::internal)?;
+                *value = HeaderValue::from_bytes(self.replace_in(&text).as_bytes())
+                    .map_err(Problem::internal)?;
             }
         }
         let mut target = self.replace_in(request.uri.path());

@@ -84,7 +84,8 @@ impl QueuedRequest {
         }
         for (name, value) in list_members(self.headers.as_ref()) {
             let name = HeaderName::try_from(name).map_err(|_| "a header name is invalid")?;
-            let value = HeaderValue::try_from(value).map_err(|_| "a header value is invalid")?;
+            let value = HeaderValue::from_bytes(value.as_bytes())
+                .map_err(|_| "a header value is invalid")?;
             if !CONNECTION_HEADERS.contains(&name) {
                 headers.insert(name, value);
             }

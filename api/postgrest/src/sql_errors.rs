@@ -58,7 +58,7 @@ fn parse_custom_response(failure: &SqlFailure) -> Option<(CustomBody, u16, Heade
 pub(super) fn parse_header(name: &str, value: &str) -> Option<(HeaderName, HeaderValue)> {
     let name = HeaderName::try_from(name).ok()?;
     let is_reserved = RESERVED_HEADERS.iter().any(|prefix| name.as_str().starts_with(prefix));
-    (!is_reserved).then_some((name, HeaderValue::try_from(value).ok()?))
+    (!is_reserved).then_some((name, HeaderValue::from_bytes(value.as_bytes()).ok()?))
 }
 
 /// An informational status cannot end a request.

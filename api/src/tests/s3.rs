@@ -92,8 +92,15 @@ impl<'a> SignedClient<'a> {
         } else {
             format!("{query}=")
         };
-        let signed = "host;x-amz-content-sha256;x-amz-date";
-        let headers = format!("host:node\nx-amz-content-sha256:{hash}\nx-amz-date:{time}\n");
+        let mut sent =
+            vec![("host", "node"), ("x-amz-content-sha256", &hash), ("x-amz-date", &time)];
+        sent.extend(more);
+        let mut covered = sent.clone();
+        covered.retain(|(name, _)| *name == "host" || name.starts_with("x-amz-"));
+        covered.sort_unstable();
+        let signed = covered.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
+        let headers = covered.iter().map(|(name, value)| format!("{name}:{value}\n"));
+        let headers = headers.collect::<Vec<_>>().concat();
         // As the signature has them.
         let mut parameters: Vec<_> = query.split('&').collect();
         parameters.sort_unstable();
@@ -104,9 +111,8 @@ impl<'a> SignedClient<'a> {
         let credential = format!("Credential={}/{scope}, SignedHeaders={signed}", self.id);
         let authorization = format!("AWS4-HMAC-SHA256 {credential}, Signature={signature}");
         let request = Request::builder().method(method.clone()).uri(&path);
-        let headers = [("host", "node"), ("x-amz-content-sha256", &hash), ("x-amz-date", &time)];
-        let headers = headers.iter().chain(more);
-        let request = headers.fold(request, |request, (name, value)| request.header(*name, *value));
+        let request =
+            sent.iter().fold(request, |request, (name, value)| request.header(*name, *value));
         let request =
             request.header("authorization", authorization).header("content-length", body.len());
         let answer = self.api.service.answer(request.body(body.into()).unwrap()).await;

@@ -101,7 +101,7 @@ pub(super) fn describe(
     object: &StoredObject,
     shown: DownloadOptions<'_>,
 ) -> StorageResult<()> {
-    let value = |text: &str| HeaderValue::try_from(text).map_err(Problem::internal);
+    let value = |text: &str| HeaderValue::from_bytes(text.as_bytes()).map_err(Problem::internal);
     let content_type = value(&object.content_type).unwrap_or(HeaderValue::from_static(OCTETS));
     headers.insert(header::CONTENT_TYPE, content_type);
     headers.insert(header::ETAG, value(&quoted(&object.etag))?);

@@ -43,9 +43,10 @@ pub(crate) const HALF_AGREED: &str =
 /// Sends a browser to `to`, which may hold tokens.
 pub(crate) fn redirected(status: StatusCode, to: &str) -> Result<Response, AuthFailure> {
     let mut answer = status.into_response();
-    answer
-        .headers_mut()
-        .insert(header::LOCATION, HeaderValue::from_str(to).map_err(Problem::internal)?);
+    answer.headers_mut().insert(
+        header::LOCATION,
+        HeaderValue::from_bytes(to.as_bytes()).map_err(Problem::internal)?,
+    );
     answer.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(answer)
 }

@@ -98,7 +98,7 @@ pub(super) async fn stream(
         body,
     )));
     let file = format!("attachment; filename=\"aerodb-{}.aero\"", backup.header.revision);
-    if let Ok(file) = HeaderValue::from_str(&file) {
+    if let Ok(file) = HeaderValue::from_bytes(file.as_bytes()) {
         answer.headers_mut().insert(header::CONTENT_DISPOSITION, file);
     }
     Ok(answer)

@@ -371,7 +371,7 @@ fn unsigned(
             let header = pair.and_then(|(name, value)| {
                 Some((
                     HeaderName::from_bytes(name.as_bytes()).ok()?,
-                    HeaderValue::try_from(value).ok()?,
+                    HeaderValue::from_bytes(value.as_bytes()).ok()?,
                 ))
             });
             let (name, value) = header.ok_or_else(|| {

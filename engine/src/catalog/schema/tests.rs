@@ -37,7 +37,7 @@ fn schema_violations_name_their_path() {
         found(&schema, r#"{"name":"ann","age":3,"mail":"a@b.de","at":"2026-01-01T00:00:00Z"}"#),
         []
     );
-    assert_eq!(found(&schema, r#"{"age":-1}"#), [place("/age", "minimum"), place("", "required")]);
+    assert_eq!(found(&schema, r#"{"age":-1}"#), [place("", "required"), place("/age", "minimum")]);
     assert_eq!(found(&schema, r#"{"name":"A","tags":["abc","abcd"]}"#).len(), 2);
     assert_eq!(found(&schema, r#"{"name":"a","mail":"x"}"#), [place("/mail", "format")]);
     assert_eq!(found(&schema, r#"{"name":"a","x":1}"#), [place("", "additionalProperties")]);

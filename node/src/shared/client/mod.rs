@@ -384,7 +384,7 @@ impl ClusterClient {
             request = request.query(&call.query);
         }
         for (name, value) in &call.headers {
-            request = request.header(*name, value);
+            request = request.header(*name, value.as_bytes());
         }
         if let Some(token) = &self.options.token {
             request = request.bearer_auth(token.expose());

@@ -104,7 +104,12 @@ async fn fill_at_once(stage: &mut StrikeContext<'_>) -> Result<()> {
         }
         stage.count("started_on_a_full_disk", victims.len() as u64);
     }
-    stage.hold(lasts).await;
+    stage.hold(lasts / 2).await;
+    // Files that reserve room ahead may not have used what was left.
+    for victim in &victims {
+        stage.world.fill_disk(*victim, 0).await?;
+    }
+    stage.hold(lasts / 2).await;
     let mut ended = Vec::new();
     for victim in &victims {
         if let Some(ending) = stage.world.node(*victim)?.unexpected_exit() {

@@ -145,7 +145,7 @@ function Row({ snapshot, onCompare }: { snapshot: Snapshot; onCompare: () => voi
             size="compact-xs"
             variant="default"
             onClick={onCompare}
-            aria-label={`Changes since ${name}`}
+            aria-label={`Compare ${name} with the current data`}
           >
             Compare
           </Button>

@@ -11,8 +11,6 @@ mod tools;
 
 use std::process::ExitCode;
 
-use aerodb_allocator as _;
-
 fn main() -> ExitCode {
     shared::os::record_binary_path();
     shared::tls::install();

@@ -28,7 +28,7 @@ pub(super) async fn return_freed_memory(cache_bytes: u64) {
         let is_trim_due = trims.is_due(resident);
         if is_trim_due || collected.elapsed() >= COLLECT_EVERY {
             let give_back = move || {
-                os::return_freed_memory();
+                aerodb_allocator::return_freed_memory();
                 if is_trim_due {
                     os::trim_heaps();
                 }

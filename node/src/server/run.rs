@@ -77,6 +77,7 @@ pub(super) async fn run(
         .into());
     }
     crate::shared::os::use_small_pages();
+    aerodb_allocator::configure();
     crate::shared::os::keep_freed_memory();
     crate::shared::os::raise_open_files();
     // Ports first: a node that cannot be reached must not touch data.

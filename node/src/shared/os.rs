@@ -90,18 +90,6 @@ pub(crate) fn keep_freed_memory() {
     }
 }
 
-/// Gives memory that mimalloc holds and nothing uses back to the system. By itself mimalloc does so
-/// only when it frees a page a second after others, which an idle process does not.
-#[allow(unsafe_code)]
-pub(crate) fn return_freed_memory() {
-    // SAFETY: the declaration is that of mimalloc.h, and the global allocator brings the function.
-    unsafe extern "C" {
-        fn mi_collect(force: bool);
-    }
-    // SAFETY: it may be called at any time, on any thread.
-    unsafe { mi_collect(true) };
-}
-
 /// Gives the free pages of the system's allocator back, also those between memory that is in use.
 #[allow(unsafe_code)]
 pub(crate) fn trim_heaps() {
@@ -206,17 +194,6 @@ pub(crate) fn end_process(code: u8) -> ! {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn freed_memory_returns_to_the_system() {
-        const BYTES: u64 = 256 << 20;
-        let parts: Vec<_> = (0..BYTES >> 20).map(|_| vec![1_u8; 1 << 20]).collect();
-        let before = resident_bytes();
-        drop(parts);
-        return_freed_memory();
-        // Other tests take some meanwhile.
-        assert!(resident_bytes() < before - BYTES / 2);
-    }
 
     #[test]
     #[cfg(target_env = "gnu")]

@@ -36,6 +36,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "RunSql.connection",
         "SqlFailure.connection_state",
         "SqlResultSet.connection",
+        "SqlTableSchema.access",
         "SqlTableSchema.declaration",
         "SqlTableSchema.translation",
         "SqlDefinitions.declaration",

@@ -25,12 +25,12 @@ mod storage;
 #[cfg(test)]
 mod testing;
 
-pub use base::limits::Limits;
+pub use base::limits::{COLLECTIONS_MAX, Limits};
 pub use base::ranges::RangeSet;
 pub use base::time::rfc3339;
 pub use base::vault_key::VaultKey;
 pub use base::{disk_budget, levels, planted, schedule, work};
-pub use catalog::{API_KEYS_NAME, Catalog};
+pub use catalog::{API_KEYS_NAME, Catalog, CollectionProperty, CollectionsById};
 pub use catalog::{
     column_changes, column_fields, credential, delayed_jobs, field_access, file_fields, policy,
     schema, snapshots, vacuum,

@@ -18,6 +18,7 @@ mod fields;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aerodb_engine::CollectionProperty;
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
 use aerodb_engine::view::{EventImages, FeedCursor};
@@ -86,11 +87,11 @@ async fn look_after(state: ApiState) {
 async fn look(state: &ApiState) -> bool {
     let Ok(view) = state.local() else { return false };
     let mut has_more = false;
-    for collection in view.collections() {
-        let fields = file_fields(&collection);
-        if fields.is_empty() {
+    for collection in view.list_with(CollectionProperty::FileFields) {
+        if collection.name.starts_with('_') {
             continue;
         }
+        let fields = file_fields(&collection);
         match read_changes(state, &view, &collection, &fields).await {
             Ok(more) => has_more |= more,
             // The next look may do. The other collections do not wait for it.

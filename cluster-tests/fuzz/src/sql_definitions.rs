@@ -12,7 +12,10 @@ pub(crate) fn run(data: &[u8]) {
     statements.retain(|statement| statement.kind == StatementKind::Definition);
     // A collection that SQL did not create, for triggers and foreign keys.
     let documents = StoredCollection { name: "docs".to_owned(), ..Default::default() };
-    let stored = StoredCatalog { collections: vec![documents.into()], ..Default::default() };
+    let stored = StoredCatalog {
+        collections: [documents.into()].into_iter().collect(),
+        ..Default::default()
+    };
     let Ok(plan) = plan_statements(&stored, &statements) else { return };
 
     let mut files = Vec::new();

@@ -4,6 +4,7 @@
 mod access_rules;
 mod migrations;
 mod stored_data;
+mod table_entries;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

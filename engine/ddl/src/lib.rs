@@ -67,9 +67,9 @@ pub use migration::test_script::{
     TestInclude, TestLibrary, TestStatement, find_test_includes, read_test_script,
 };
 pub use migration::{
-    CheckReport, CodeFindings, FileOutline, MigrationInputs, MigrationStep, MigrationSteps,
-    PlanReviewer, ReportedError, RowSelection, SqlDiagnostic, StepAction, TemporaryColumn,
-    inspect_code, plan_migration,
+    CheckReport, CodeFindings, CollectionSet, FileOutline, MigrationInputs, MigrationStep,
+    MigrationSteps, PlanReviewer, ReportedError, RowSelection, SqlDiagnostic, StepAction,
+    TemporaryColumn, inspect_code, plan_migration,
 };
 pub use model::api_bodies::{name_operation, render_policy_body};
 pub use model::columns::{CollectionColumn, ColumnKind};
@@ -88,14 +88,15 @@ pub use planning::session_parameters::reads_parameters;
 pub use planning::stored_state::PlannerCache;
 pub use planning::table_changes::CollectionOrigins;
 pub use planning::upgrade::{
-    CatalogUpgrade, InferredOwners, KeyConversion, NewTranslation, are_definitions_outdated,
-    find_policy_source, find_repair_obstacle, infer_policy_owners, is_table_outdated,
-    plan_key_conversion, plan_upgrade, read_translations,
+    CatalogUpgrade, EntryConversion, InferredOwners, KeyConversion, NewTranslation,
+    are_definitions_outdated, find_policy_source, find_repair_obstacle, has_shared_entries,
+    infer_policy_owners, is_table_outdated, plan_entry_conversion, plan_key_conversion,
+    plan_upgrade, read_translations,
 };
 pub use planning::{
     CollectionChange, DefinitionError, DefinitionPlan, SqlFile, StoredCatalog, StoredCollection,
-    apply_plan, plan_earlier_files, plan_files, plan_older_files, plan_restored_files,
-    plan_statements,
+    StoredCollections, apply_plan, plan_earlier_files, plan_files, plan_older_files,
+    plan_restored_files, plan_statements,
 };
 pub use rendering::settings::SUPABASE_DEFAULT_GRANTS_ON;
 pub use rendering::{render_definitions_file, render_table_file};

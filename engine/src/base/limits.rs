@@ -9,6 +9,9 @@ use super::vault_key::VaultKey;
 static DEFAULT_QUERY_HELPERS: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(0, |cores| cores.get() - 1));
 
+/// The default of [`Limits::collections_max`], which also limits the tables of one SQL plan.
+pub const COLLECTIONS_MAX: usize = 25_000;
+
 /// Limits of a request. A request that exceeds one fails and changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
@@ -196,7 +199,7 @@ impl Default for Limits {
             query_memory_rows_max: 1_000_000_000,
             query_disk_bytes_max: 64 << 30,
             query_helpers_max: *DEFAULT_QUERY_HELPERS,
-            collections_max: 1_000,
+            collections_max: COLLECTIONS_MAX,
             indexes_max: 64,
             references_max: 32,
             referrers_max: 512,

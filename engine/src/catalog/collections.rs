@@ -1,11 +1,12 @@
 //! The in-memory catalog: every collection's record at one revision, with its compiled indexes,
 //! schemas, policies and references (foreign keys).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
-use aerodb_proto::{Collection, ColumnChange, SqlDefinitions, StateMeta};
+use aerodb_proto::{Collection, CollectionRestore, ColumnChange, SqlDefinitions, StateMeta};
 use aerodb_sql::RowOperation;
+use aerodb_sql::base::SharedMap;
 use prost::Message;
 
 use crate::catalog::credential::{SESSIONS, USERS};
@@ -16,13 +17,13 @@ use crate::catalog::schema::versions::SchemaVersions;
 use crate::catalog::sql::{
     BUCKETS_COLLECTION, CompiledSchema, OBJECTS_COLLECTION, SQL_COLLECTION, SchemaCache, SqlSchema,
 };
-use crate::catalog::{column_changes, index_replacements};
+use crate::catalog::{CollectionProperty, column_changes};
 use crate::document::date_time::InCollection;
 use crate::document::index::CompiledIndex;
 use crate::document::json::{self, MemberNames, Value};
 use crate::document::order::list_sql_columns;
 use crate::storage::error::Error;
-use crate::storage::kv::KvSnapshot;
+use crate::storage::kv::{KvSnapshot, WriteBatch};
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{META, keys};
 
@@ -36,33 +37,41 @@ pub(crate) fn is_system(name: &str) -> bool {
     name.starts_with('_')
 }
 
-/// The collections by name. Immutable: a change makes a new one.
+/// Collections by their IDs. Comparing two versions costs only as much as their difference.
+pub type CollectionsById = SharedMap<u32, Arc<Collection>>;
+
+/// The collections by name. A change makes a new version, which shares all that it leaves alone.
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
     /// The revision of the last change.
     pub revision: u64,
-    collections: BTreeMap<Arc<str>, Arc<CatalogEntry>>,
+    collections: SharedMap<Arc<str>, Arc<CatalogEntry>>,
     /// The same collections, by ID.
-    by_id: BTreeMap<u32, Arc<Collection>>,
+    by_id: CollectionsById,
+    /// The collections that have each property, by name.
+    by_property: [SharedMap<Arc<str>, Arc<Collection>>; CollectionProperty::ALL.len()],
     /// The indexes of each collection that has some, by the collection's id.
-    indexes: BTreeMap<u32, CollectionIndexes>,
+    indexes: SharedMap<u32, CollectionIndexes>,
     /// The JSON Schemas of each collection that has some, by the collection's id.
-    schemas: BTreeMap<u32, SchemaVersions>,
+    schemas: SharedMap<u32, SchemaVersions>,
     /// The policies of each collection that has some, by the collection's id.
-    policies: BTreeMap<u32, Arc<CollectionPolicies>>,
+    policies: SharedMap<u32, Arc<CollectionPolicies>>,
     /// The default fields of each collection that has some, by the collection's ID.
-    defaults: BTreeMap<u32, Arc<Value>>,
+    defaults: SharedMap<u32, Arc<Value>>,
     /// The references (foreign keys) to each collection, by its ID: the referring collection and
     /// the index that defines the reference.
-    referrers: BTreeMap<u32, Vec<(u32, Arc<CompiledIndex>)>>,
+    referrers: SharedMap<u32, Arc<Vec<(u32, Arc<CompiledIndex>)>>>,
     marks: RevisionMarks,
     /// The added, renamed and dropped columns that must be applied when older rows are read, by the
     /// collection's ID.
-    column_changes: BTreeMap<u32, Arc<[ColumnChange]>>,
+    column_changes: SharedMap<u32, Arc<[ColumnChange]>>,
     sql: SchemaCache,
     /// The result of [`Self::awaits_access_conversion`], which every request of a client needs.
     awaits_access_conversion: OnceLock<bool>,
 }
+
+/// The encoded records of collections, by ID. `None` stands for a deleted one.
+pub(crate) type WrittenRecords = BTreeMap<u32, Option<Box<[u8]>>>;
 
 /// One version of a collection, which all catalogs share until it changes.
 #[derive(Debug)]
@@ -70,9 +79,6 @@ struct CatalogEntry {
     collection: Arc<Collection>,
     /// The bytes that it was decoded from, if it was read from storage.
     record: Option<Box<[u8]>>,
-    /// The parts from which its SQL table is compiled.
-    sql_inputs: OnceLock<Option<Arc<Collection>>>,
-    has_current_indexes: OnceLock<bool>,
 }
 
 /// The indexes of a collection.
@@ -91,31 +97,56 @@ impl Catalog {
 
     /// Like [`Self::load`], but shares the collections that are the same as in this catalog.
     pub(crate) fn reload(&self, snapshot: &dyn KvSnapshot, revision: u64) -> Result<Self, Error> {
-        let entries = self.collections.values();
-        let mut outdated: BTreeMap<_, _> = entries.map(|it| (it.collection.id, it)).collect();
-        let mut changed: Vec<Box<[u8]>> = Vec::new();
+        let mut removed: BTreeSet<u32> = self.by_id.keys().copied().collect();
+        let mut changed = Vec::new();
         let (from, to) = keys::collections();
         let mut scan = snapshot.scan(META, &from, &to, false);
         while let Some((key, value)) = scan.next()? {
-            if let Some(id) = key.last_chunk().copied().map(u32::from_be_bytes)
-                && outdated.get(&id).is_some_and(|known| known.record.as_deref() == Some(value))
-            {
-                outdated.remove(&id);
-            } else {
-                changed.push(value.into());
+            match keys::parse_collection(key) {
+                Some(id) if self.find_record(id) == Some(value) => drop(removed.remove(&id)),
+                _ => changed.push(value.into()),
             }
         }
+        self.replace_records(revision, removed, changed)
+    }
+
+    /// The stored form of the collection `id`, if it was read from storage.
+    fn find_record(&self, id: u32) -> Option<&[u8]> {
+        self.collections.get(self.by_id(id)?.name.as_str())?.record.as_deref()
+    }
+
+    /// A copy at `revision`, without the collections `removed`, and then with the `added` records.
+    fn replace_records(
+        &self,
+        revision: u64,
+        removed: impl IntoIterator<Item = u32>,
+        added: Vec<Box<[u8]>>,
+    ) -> Result<Self, Error> {
         let mut catalog = Self { revision, ..self.clone() };
         // Collections can swap their names, so all removals come first.
-        for entry in outdated.values() {
-            catalog.remove(&entry.collection.name);
+        for collection in removed.into_iter().filter_map(|id| self.by_id(id)) {
+            catalog.remove(&collection.name);
         }
-        for record in changed {
+        for record in added {
             let collection =
                 Collection::decode(&*record).map_err(|e| Error::malformed("a collection", e))?;
             catalog.insert_decoded(collection, Some(record))?;
         }
         Ok(catalog)
+    }
+
+    /// The last record of each collection that `batch` writes, or `None` if it deletes that.
+    pub(crate) fn list_written(batch: &WriteBatch) -> WrittenRecords {
+        let writes = batch.single_writes(META);
+        writes
+            .filter_map(|(key, value)| Some((keys::parse_collection(key)?, value.map(Box::from))))
+            .collect()
+    }
+
+    /// The catalog at `revision`, after the batch that has `written` these records.
+    pub(crate) fn advance(&self, revision: u64, written: WrittenRecords) -> Result<Self, Error> {
+        let ids: Vec<u32> = written.keys().copied().collect();
+        self.replace_records(revision, ids, written.into_values().flatten().collect())
     }
 
     /// Whether the collections and marks are those of the state whose counters are `meta`.
@@ -155,18 +186,7 @@ impl Catalog {
     }
 
     pub(crate) fn compile_sql(&self) -> &Arc<CompiledSchema> {
-        let inputs = self.collections.values().filter_map(|entry| {
-            entry.sql_inputs.get_or_init(|| self.sql.share_inputs(&entry.collection)).clone()
-        });
-        self.sql.load(inputs, || self.sql_definitions())
-    }
-
-    /// The collections in which an index may have to be replaced.
-    pub(crate) fn list_rebuild_candidates(&self) -> impl Iterator<Item = &Arc<Collection>> {
-        self.collections.values().filter_map(|entry| {
-            let check = || index_replacements::has_current_indexes(&entry.collection);
-            (!entry.has_current_indexes.get_or_init(check)).then_some(&entry.collection)
-        })
+        self.sql.load(&self.by_id, || self.sql_definitions())
     }
 
     /// The stored SQL definitions that belong to no collection.
@@ -240,6 +260,47 @@ impl Catalog {
         self.collections.values().map(|entry| &entry.collection)
     }
 
+    /// The collections that have `property`, by name.
+    pub fn list_with(
+        &self,
+        property: CollectionProperty,
+    ) -> impl Iterator<Item = &Arc<Collection>> {
+        self.by_property[property as usize].values()
+    }
+
+    /// The number of collections that have `property`.
+    pub(crate) fn count_with(&self, property: CollectionProperty) -> usize {
+        self.by_property[property as usize].len()
+    }
+
+    /// The restores that are running.
+    pub(crate) fn list_restores(&self) -> impl Iterator<Item = &CollectionRestore> {
+        self.list_with(CollectionProperty::Restoring).filter_map(|found| found.restore())
+    }
+
+    /// All collections, by ID.
+    pub fn collections_by_id(&self) -> &CollectionsById {
+        &self.by_id
+    }
+
+    /// The collections of this catalog that `other` lacks or does not share, by ID. Their records
+    /// can still be equal.
+    pub(crate) fn list_unshared<'c>(
+        &'c self,
+        other: &'c Self,
+    ) -> impl Iterator<Item = &'c Arc<Collection>> {
+        let ids = self.by_id.list_differences(&other.by_id, Arc::ptr_eq);
+        ids.into_iter().filter_map(|id| self.by_id.get(id))
+    }
+
+    /// The collections of this catalog that are dropped or different in `later`, by ID.
+    pub(crate) fn list_redefined<'c>(
+        &'c self,
+        later: &'c Self,
+    ) -> impl Iterator<Item = &'c Arc<Collection>> {
+        self.list_unshared(later).filter(|before| later.by_id(before.id) != Some(before))
+    }
+
     /// The number of collections.
     pub fn len(&self) -> usize {
         self.collections.len()
@@ -264,7 +325,7 @@ impl Catalog {
                     && !collection.was_absent(revision)
             })
         };
-        self.iter().find(had_name)
+        self.list_with(CollectionProperty::Dropped).find(had_name)
     }
 
     /// Returns `revision` or, if it is unsettled, the last revision before its mark.
@@ -317,19 +378,17 @@ impl Catalog {
 
     /// The first index that is being built in an unmarked collection, and that collection.
     pub(crate) fn building(&self) -> Option<(u32, &Arc<CompiledIndex>)> {
-        let all = self
-            .indexes
-            .iter()
-            .flat_map(|(&id, indexes)| indexes.all.iter().map(move |index| (id, index)));
+        let ids = self.list_with(CollectionProperty::UnfinishedIndex).map(|it| it.id);
+        let all = ids.flat_map(|id| self.indexes(id).iter().map(move |index| (id, index)));
         // No user waits for a conversion, so it yields to other builds and to schema checks.
         all.filter(|(id, index)| index.is_building() && self.marks().find_open(*id).is_none())
-            .min_by_key(|(_, index)| index.definition.is_conversion)
+            .min_by_key(|(id, index)| (index.definition.is_conversion, *id))
             .filter(|(_, it)| !it.definition.is_conversion || self.unchecked_schema().is_none())
     }
 
     /// References to a collection: the referring collections and their indexes.
     pub(crate) fn referrers(&self, target: u32) -> &[(u32, Arc<CompiledIndex>)] {
-        self.referrers.get(&target).map_or(&[], Vec::as_slice)
+        self.referrers.get(&target).map_or(&[], |referrers| referrers)
     }
 
     /// True when there is any reference.
@@ -345,7 +404,7 @@ impl Catalog {
             let Some(referrers) = self.referrers.get_mut(&reference.collection_id) else {
                 continue;
             };
-            referrers.retain(|(referrer, _)| *referrer != collection);
+            Arc::make_mut(referrers).retain(|(referrer, _)| *referrer != collection);
             if referrers.is_empty() {
                 self.referrers.remove(&reference.collection_id);
             }
@@ -357,7 +416,7 @@ impl Catalog {
         let Some(indexes) = self.indexes.get(&collection) else { return };
         for index in indexes.all.iter() {
             let Some(reference) = index.reference() else { continue };
-            let referrers = self.referrers.entry(reference.collection_id).or_default();
+            let referrers = Arc::make_mut(self.referrers.get_or_default(reference.collection_id));
             referrers.push((collection, index.clone()));
             // Sort deterministically, because this determines the order of a command's effects.
             referrers.sort_by_key(|(referrer, index)| (*referrer, index.definition.id));
@@ -382,10 +441,10 @@ impl Catalog {
     /// The first JSON Schema that existing documents have yet to be validated against, and its
     /// collection's ID.
     pub(crate) fn unchecked_schema(&self) -> Option<(u32, &Arc<Schema>)> {
-        self.schemas
-            .iter()
-            .filter(|(id, _)| self.marks().find_open(**id).is_none())
-            .find_map(|(&id, schemas)| Some((id, schemas.schema_awaiting_validation()?)))
+        self.list_with(CollectionProperty::UncheckedSchema)
+            .filter(|it| self.marks().find_open(it.id).is_none())
+            .filter_map(|it| Some((it.id, self.schemas(it.id)?.schema_awaiting_validation()?)))
+            .min_by_key(|(id, _)| *id)
     }
 
     /// Adds or replaces a collection.
@@ -472,21 +531,23 @@ impl Catalog {
             self.column_changes.insert(collection.id, changes);
         }
         let collection = Arc::new(collection);
-        let entry = Arc::new(CatalogEntry {
-            collection: collection.clone(),
-            record,
-            sql_inputs: OnceLock::new(),
-            has_current_indexes: OnceLock::new(),
-        });
+        let name = Arc::<str>::from(collection.name.as_str());
+        for property in CollectionProperty::ALL {
+            let applies = property.applies(&collection, self.indexes(collection.id));
+            let listed = applies.then(|| collection.clone());
+            self.by_property[property as usize].set(name.clone(), listed);
+        }
+        let entry = Arc::new(CatalogEntry { collection: collection.clone(), record });
         // If another collection had this name, remove it from `by_id`, unless it is already listed
         // there under a new name.
-        if let Some(former) = self.collections.insert(collection.name.as_str().into(), entry)
+        if let Some(former) = self.collections.insert(name, entry)
             && self.by_id.get(&former.collection.id).is_some_and(|it| it.name == collection.name)
         {
             self.by_id.remove(&former.collection.id);
+            self.sql.note_removal(former.collection.id);
         }
+        self.sql.note_change(collection.id);
         self.by_id.insert(collection.id, collection);
-        self.sql = self.sql.create_successor();
         self.awaits_access_conversion.take();
         Ok(())
     }
@@ -502,7 +563,10 @@ impl Catalog {
             self.defaults.remove(&collection.id);
             self.marks.remove_restores(collection.id);
             self.column_changes.remove(&collection.id);
-            self.sql = self.sql.create_successor();
+            for listed in &mut self.by_property {
+                listed.remove(name);
+            }
+            self.sql.note_removal(collection.id);
             self.awaits_access_conversion.take();
         }
     }

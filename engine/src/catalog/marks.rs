@@ -56,6 +56,11 @@ impl RevisionMarks {
         Ok(())
     }
 
+    /// The collections that have an open mark or a committed range of a transaction.
+    pub(crate) fn list_marked(&self) -> impl Iterator<Item = u32> {
+        self.open.keys().chain(self.committed.keys()).copied()
+    }
+
     /// Adds a transaction's mark. `before` is the last revision that others see.
     pub(crate) fn mark(&mut self, collection: u32, before: u64) {
         self.open.insert(collection, before);

@@ -13,6 +13,7 @@ pub(crate) mod key_conversions;
 pub(crate) mod key_encodings;
 pub(crate) mod marks;
 pub mod policy;
+mod properties;
 pub(crate) mod reference_names;
 pub mod schema;
 pub mod snapshots;
@@ -21,3 +22,4 @@ mod transaction_ranges;
 pub mod vacuum;
 
 pub use collections::*;
+pub use properties::CollectionProperty;

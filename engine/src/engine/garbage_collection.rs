@@ -11,8 +11,6 @@
 //! replicated and read from one view, so no node deletes a pinned version, even if the leader that
 //! advanced a watermark did not know of the pin.
 
-use std::collections::HashSet;
-
 use crate::catalog::snapshots::{SnapshotPins, last_pin};
 use crate::engine::Engine;
 use crate::query::view::StateView;
@@ -41,20 +39,33 @@ impl Engine {
         self.purge_dropped_collections(&current, snapshot, &mut pending_purge)?;
         let mut more = false;
         let mut oldest = current.meta.revision;
-        for collection in catalog.iter() {
-            let watermark = state::watermark(snapshot, collection.id)?;
-            let retention = (pins.of(collection.id), &*current.retained);
-            more |= trim_history(&*current.store, snapshot, collection.id, watermark, retention)?;
+        for id in view.list_active_collections() {
+            if catalog.by_id(id).is_none() {
+                current.event_revisions.note_idle(id, view.revision());
+                continue;
+            }
+            let watermark = state::watermark(snapshot, id)?;
+            let retention = (pins.of(id), &*current.retained);
+            let is_unfinished = trim_history(&*current.store, snapshot, id, watermark, retention)?;
+            more |= is_unfinished;
             // Track the oldest remaining event rather than the oldest watermark. An idle
             // collection's watermark does not advance, and would keep revision times from being
             // trimmed.
-            if let Some(next) = find_first_event(snapshot, collection.id, watermark)? {
+            if let Some(next) = find_first_event(snapshot, id, watermark)? {
                 oldest = oldest.min(next);
+            } else if !is_unfinished
+                && catalog.marks().find_open(id).is_none()
+                && !has_pinned_events(snapshot, id, retention)?
+            {
+                current.event_revisions.note_idle(id, view.revision());
             }
         }
-        // Forget the progress of dropped collections.
-        let ids: HashSet<u32> = catalog.iter().map(|collection| collection.id).collect();
-        current.retained.0.lock().retain(|id, _| ids.contains(id));
+        // Forget the progress of dropped collections, once there certainly are some.
+        let mut progress = current.retained.0.lock();
+        if progress.len() > catalog.len() {
+            progress.retain(|id, _| catalog.by_id(*id).is_some());
+        }
+        drop(progress);
         trim_revision_times(&*current.store, snapshot, oldest)?;
         // Drop the view that readers share. It would otherwise keep the deleted data alive until
         // the next write.
@@ -130,6 +141,18 @@ fn trim_history(
     Ok(more)
 }
 
+/// Whether [`trim_history`] has kept events for the `pins`. It must remove them after the pins.
+fn has_pinned_events(
+    snapshot: &dyn KvSnapshot,
+    collection: u32,
+    (pins, retained): (&[u64], &RetainedVersions),
+) -> Result<bool, Error> {
+    // The sizes usually answer without a scan, which would pass the tombstones of removed events.
+    Ok(!pins.is_empty()
+        && (pins.iter().any(|pin| retained.bytes(collection, *pin) > 0)
+            || find_first_event(snapshot, collection, 0)?.is_some()))
+}
+
 /// The revision of the first event after the watermark.
 fn find_first_event(
     snapshot: &dyn KvSnapshot,
@@ -180,6 +203,34 @@ mod tests {
     use super::*;
     use crate::testing::{TestLeader, command, create, put};
 
+    fn expire_history(leader: &mut TestLeader) {
+        let watermarks = leader.node.view().watermarks_due(u64::MAX / 2).unwrap();
+        leader.submit(&command(Op::AdvanceWatermarks(AdvanceWatermarks { watermarks })));
+        leader.apply();
+        while leader.node.engine().collect_batch().unwrap() {}
+    }
+
+    #[test]
+    fn a_collection_is_visited_only_while_it_has_history() {
+        let mut leader = TestLeader::new();
+        leader.submit(&create("c"));
+        leader.apply();
+        let collection = leader.node.view().collection("c").unwrap();
+        let is_active = |leader: &TestLeader| {
+            leader.node.view().list_active_collections().contains(&collection.id)
+        };
+        for version in 0..3 {
+            assert!(!is_active(&leader));
+            leader.submit(&put("c", "a", &format!(r#"{{"version":{version}}}"#)));
+            leader.apply();
+            while leader.node.engine().collect_batch().unwrap() {}
+            assert!(is_active(&leader));
+            expire_history(&mut leader);
+            let snapshot = leader.node.engine().current().store.snapshot();
+            assert_eq!(find_first_event(&*snapshot, collection.id, 0).unwrap(), None);
+        }
+    }
+
     #[test]
     fn collected_events_are_not_scanned_again() {
         let mut leader = TestLeader::new();
@@ -198,6 +249,7 @@ mod tests {
         let mut batch = WriteBatch::new();
         batch.put(CHANGE, keys::change(collection_id, revision, 0), vec![0xff]);
         engine.current().store.write(batch, false).unwrap();
+        engine.current().event_revisions.note([collection_id].into_iter(), revision);
         assert!(!engine.collect_batch().unwrap());
     }
 }

@@ -255,6 +255,8 @@ impl Engine {
             current.derived_cache.evict_collection(collection);
         }
         current.event_revisions.note(plan.changed.into_iter(), plan.meta.revision);
+        let is_redefined = current.catalog.revision != plan.meta.catalog_revision;
+        let written = is_redefined.then(|| Catalog::list_written(&plan.batch));
         // A deliberate bug that tests can enable, to check that they detect a non-atomic apply.
         if planted!("change-outside-the-batch") {
             let (changes, rest) = plan.batch.split(crate::storage::state::CHANGE);
@@ -266,7 +268,9 @@ impl Engine {
         let catalog = if current.catalog.is_current(&plan.meta) {
             current.catalog.clone()
         } else {
-            let catalog = current.catalog.refresh(&*current.store.snapshot(), &plan.meta)?;
+            let written = written.unwrap_or_default();
+            let catalog = current.catalog.advance(plan.meta.catalog_revision, written)?;
+            let catalog = catalog.refresh(&*current.store.snapshot(), &plan.meta)?;
             current.derived_cache.retain_indexes(&catalog);
             Arc::new(catalog)
         };
@@ -427,7 +431,8 @@ fn load_state(
     }
     let catalog = Catalog::load(&*store.snapshot(), meta.catalog_revision)?;
     let catalog = Arc::new(catalog.refresh(&*store.snapshot(), &meta)?);
-    let event_revisions = Arc::new(EventRevisions::new(meta.revision));
+    let event_revisions =
+        Arc::new(EventRevisions::new(meta.revision, catalog.iter().map(|it| it.id)));
     let (meta, generation) = (Arc::new(meta), Arc::new(SharedDir::new(dir)));
     let document_cache = Arc::new(DocumentCache::new(limits.document_cache_bytes_max));
     let derived_cache = Arc::new(DerivedCache::new(limits.derived_cache_bytes_max, meta.revision));

@@ -1,5 +1,6 @@
 //! Waits for the index builds and validations that definitions start, and reports their failures.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_api_core::catalog_change::settle::{
@@ -7,6 +8,7 @@ use aerodb_api_core::catalog_change::settle::{
 };
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
+use aerodb_engine::CollectionProperty;
 use aerodb_engine::StateView;
 use aerodb_proto as proto;
 use proto::IndexState;
@@ -122,10 +124,20 @@ pub(crate) fn starts_build(all: &[Change], change: &Change) -> bool {
     }
 }
 
+/// The user collections with an index or a schema that is not in force yet, by name.
+pub(crate) fn list_unfinished(view: &StateView) -> Vec<Arc<proto::Collection>> {
+    let mut all = view.list_with(CollectionProperty::UnfinishedIndex);
+    all.extend(view.list_with(CollectionProperty::UncheckedSchema));
+    all.retain(|collection| !collection.name.starts_with('_'));
+    all.sort_by(|a, b| a.name.cmp(&b.name));
+    all.dedup_by_key(|collection| collection.id);
+    all
+}
+
 /// A warning for each SQL table with a constraint that its rows violate. One remains if the node
 /// that would have undone it stopped during the validation.
 pub(crate) fn list_unenforced(view: &StateView) -> Vec<proto::SqlNotice> {
-    let tables = view.collections().into_iter().filter(|it| it.sql_table.is_some());
+    let tables = list_unfinished(view).into_iter().filter(|it| it.sql_table.is_some());
     let suspects = tables.filter(|table| {
         table.next_schema.is_some()
             || table.indexes.iter().any(|it| it.state() == IndexState::Failed)

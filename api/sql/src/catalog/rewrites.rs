@@ -1,6 +1,6 @@
 //! Completes the plan of definitions between which the rows of a table are rewritten.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_api_http::error::Problem;
 use aerodb_ddl::{CollectionChange, DefinitionPlan, StoredCatalog, TemporaryColumn};
@@ -12,16 +12,16 @@ use super::stored;
 /// The check that refuses writes to a column whose values are moving.
 const MOVE_CHECK: &str = "column_is_being_migrated";
 
-/// Adds the needed tables that `plan` leaves alone.
+/// Adds the `needed` tables that `plan` leaves alone.
 pub(crate) fn add_unchanged_tables(
     catalog: &StoredCatalog,
     plan: &mut DefinitionPlan,
-    is_needed: impl Fn(&str) -> bool,
+    needed: BTreeSet<&str>,
 ) -> Result<(), Problem> {
-    let missing = catalog.collections.iter().filter(|collection| {
+    let needed = needed.into_iter().filter_map(|name| catalog.collections.get(name));
+    let missing = needed.filter(|collection| {
         let name = &collection.name;
-        is_needed(name)
-            && plan.collections.iter().all(|change| change.name != *name)
+        plan.collections.iter().all(|change| change.name != *name)
             && !stored::is_renamed(plan, name)
     });
     let (missing, mut unchanged): (Vec<_>, _) = (missing.collect(), Vec::new());

@@ -10,8 +10,8 @@ use aerodb_ddl::{
     CollectionChange, CopyOnWrite, DefinitionAuthor, DefinitionPlan, PlannerCache, StoredCatalog,
     StoredCollection, UnappliedStatements, render_definitions_file, render_table_file,
 };
-use aerodb_engine::StateView;
 use aerodb_engine::sql::SqlSchema;
+use aerodb_engine::{CollectionProperty, StateView};
 use aerodb_proto as proto;
 
 pub use super::user_roles::list_user_roles;
@@ -33,7 +33,7 @@ pub fn read_catalog(view: &StateView) -> StoredCatalog {
             .sql_collection()
             .map(|it| PLANNER_CACHE.convert_definitions(it))
             .unwrap_or_default(),
-        collections: PLANNER_CACHE.convert_collections(view.collections()),
+        collections: PLANNER_CACHE.convert_collections(view.collections_by_id()),
         initial_grants: view.choose_initial_grants(None),
         author: DefinitionAuthor::Script,
         unapplied: UnappliedStatements::Refuse,
@@ -42,9 +42,9 @@ pub fn read_catalog(view: &StateView) -> StoredCatalog {
         feature_level: view.feature_level(),
         cache: PLANNER_CACHE.clone(),
         has_native_policies: view
-            .collections()
+            .list_with(CollectionProperty::Native)
             .iter()
-            .any(|it| !it.is_sql_table() && !it.policies.is_empty()),
+            .any(|it| !it.policies.is_empty()),
         ..StoredCatalog::default()
     };
     if catalog.awaits_access_conversion() {
@@ -106,12 +106,19 @@ pub fn compile_catalog(stored: &StoredCatalog, view: &StateView) -> SqlSchema {
 
 /// The scripts that define `stored`, including their secrets.
 pub fn render_scripts(stored: &StoredCatalog) -> SqlScripts {
-    let tables = stored
-        .collections
-        .iter()
-        .filter_map(|found| Some((found.name.clone(), render_table_file(found.table.as_ref()?))));
-    let definitions = (DEFINITIONS_FILE.to_owned(), render_definitions_file(&stored.definitions));
-    tables.chain([definitions]).filter(|(_, script)| !script.trim().is_empty()).collect()
+    let names =
+        stored.collections.iter().map(|found| found.name.as_str()).chain([DEFINITIONS_FILE]);
+    names.filter_map(|name| Some((name.to_owned(), render_script(stored, name)?))).collect()
+}
+
+/// The script of one collection or of [`DEFINITIONS_FILE`], unless it is empty.
+pub(crate) fn render_script(stored: &StoredCatalog, name: &str) -> Option<String> {
+    let script = if name == DEFINITIONS_FILE {
+        render_definitions_file(&stored.definitions)
+    } else {
+        render_table_file(stored.collections.get(name)?.table.as_ref()?)
+    };
+    (!script.trim().is_empty()).then_some(script)
 }
 
 /// What SQL defines in each collection that it created, and in `_objects`.

@@ -130,7 +130,7 @@ impl RowSource {
             (TableKind::StorageObjects, "storage.objects"),
         ];
         let describe = |(kind, table): (TableKind, &str)| {
-            let mapped = view.sql_schema().tables().find(|mapped| mapped.kind == kind)?;
+            let mapped = view.sql_schema().find_service_view(kind)?;
             let collection = view.system_collection(&mapped.collection)?;
             let first = view.list(&collection, &ListQuery::of(1), &|| false);
             if first.is_ok_and(|page| page.items.is_empty() && page.next_cursor.is_none()) {

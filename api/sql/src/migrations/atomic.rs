@@ -33,7 +33,7 @@ enum FileContent<'f> {
 
 /// Whether a table has a running index build or validation.
 fn has_running_build(view: &StateView) -> bool {
-    view.collections().iter().any(|table| matches!(builds::is_building(table), Ok(true)))
+    builds::list_unfinished(view).iter().any(|table| matches!(builds::is_building(table), Ok(true)))
 }
 
 /// Gives `problem`, which one of `statements` has caused, its [`STEP_LINE`] and position in the

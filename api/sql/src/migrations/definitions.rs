@@ -83,9 +83,8 @@ fn complete_plan(
     plan: &mut DefinitionPlan,
 ) -> Result<(), Problem> {
     plan.definitions.get_or_insert_with(|| (*catalog.definitions).clone());
-    add_unchanged_tables(catalog, plan, |name| {
-        migration.closed.contains(name) || migration.originals.contains_key(name)
-    })
+    let needed = migration.closed.iter().chain(migration.originals.keys());
+    add_unchanged_tables(catalog, plan, needed.map(String::as_str).collect())
 }
 
 fn close_table(change: &mut CollectionChange) {

@@ -2,6 +2,7 @@
 //! declarative schema files. Files are only planned, on an empty catalog.
 
 use aerodb_api_http::error::Problem;
+use aerodb_ddl::CollectionSet;
 use aerodb_ddl::{
     DefinitionPlan, MigrationInputs, SchemaDiff, StoredCatalog, StoredCollection,
     describe_remainder, diff_catalogs, plan_migration,
@@ -79,7 +80,7 @@ impl ReplayedFiles {
     fn diff(mut self, wanted: &StoredCatalog) -> Result<SqlMigrationStatus, Problem> {
         let SchemaDiff { script, mut warnings } =
             diff_catalogs(&self.catalog, wanted).map_err(|error| convert_error(&error))?;
-        self.inputs.populated.clear();
+        self.inputs.populated = CollectionSet::default();
         match self.simulate(&script).and_then(|()| describe_remainder(&self.catalog, wanted)) {
             Ok(remaining) => warnings.extend(remaining),
             Err(error) => warnings.push(format!("the migration needs an edit: {}", error.message)),

@@ -104,10 +104,10 @@ impl OnlineRequest {
         }
 
         let blocked = &plan.altered | &list_bulk_writes(view, catalog, script);
-        let has_deferrable_key = catalog.collections.iter().any(|collection| {
-            blocked.contains(&collection.name)
-                && collection.table.as_ref().is_some_and(|table| !table.deferrable.is_empty())
-        });
+        let has_deferrable_key =
+            blocked.iter().filter_map(|name| catalog.collections.get(name)).any(|collection| {
+                collection.table.as_ref().is_some_and(|table| !table.deferrable.is_empty())
+            });
         // A deferred constraint may be violated between two data steps, so they must commit
         // together.
         if has_deferrable_key && data_step_count > 1 {

@@ -7,8 +7,8 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_ddl::{
-    CatalogExposure, CollectionChange, DefinitionPlan, MigrationInputs, MigrationStep, StepAction,
-    StoredCatalog, StoredCollection, plan_migration,
+    CatalogExposure, CollectionChange, CollectionSet, DefinitionPlan, MigrationInputs,
+    MigrationStep, StepAction, StoredCatalog, StoredCollection, plan_migration,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
@@ -39,7 +39,7 @@ struct SimulatedCluster<'a> {
     inputs: MigrationInputs,
     notices: Vec<String>,
     /// The collections that have rows before the first file.
-    populated_at_start: BTreeSet<String>,
+    populated_at_start: CollectionSet,
     /// The collections that have row-level security before the first file, under all their names.
     /// Only a check fills it.
     secured_at_start: BTreeSet<String>,
@@ -71,7 +71,9 @@ pub(super) fn check_files(
         let waits = describe_waits(view, &cluster.catalog, &cluster.populated_at_start, &plan);
         atomicity.push(MigrationAtomicity::predict(&file.version, &plan).with_waits(waits));
         let script = plan.script;
-        if has_users || !cluster.populated_at_start.is_empty() {
+        if has_users
+            || view.collections().iter().any(|it| cluster.populated_at_start.contains(&it.name))
+        {
             let deletes = script
                 .steps
                 .iter()
@@ -145,7 +147,7 @@ fn describe_loss(before: &StoredCatalog, change: &CollectionChange) -> Option<St
     if change.is_recreated || stored::is_drop(change) {
         return Some(format!("drops table {} and its rows", change.name));
     }
-    let found = before.collections.iter().find(|it| it.name == change.stored_name())?;
+    let found = before.collections.get(change.stored_name())?;
     let (old, new) = found.table.as_ref().zip(change.table.as_ref())?;
     let lost = old.columns.iter().find(|old| new.columns.iter().all(|new| new.name != old.name))?;
     Some(format!("drops or replaces column {} of {}", lost.name, change.name))
@@ -171,7 +173,7 @@ pub(super) fn plan_start(
     let catalog = view.sql_schema().catalog();
     for step in &plan.script.steps {
         let StepAction::Define { temporary: Some(column), .. } = &step.action else { continue };
-        let found = before.collections.iter().find(|it| it.name == column.collection);
+        let found = before.collections.get(&column.collection);
         moved.extend(found.map(|it| name_table(it)));
         // A policy must not decide on a column whose values are being moved.
         let reads_table = |policy: &aerodb_proto::Policy| {
@@ -207,7 +209,7 @@ pub(super) fn plan_start(
     plan.start_revision = view.revision();
     let sequences = before.definitions.sequences.iter();
     plan.sequences = sequences.map(|it| (it.schema.clone(), it.name.clone())).collect();
-    for table in view.sql_schema().tables() {
+    for table in plan.originals.keys().filter_map(|name| view.sql_schema().find_table(name)) {
         if let Some((schema, name)) = table.id_sequence()
             && let Some(collection) = view.collection(&table.collection)
         {
@@ -244,7 +246,7 @@ impl<'a> SimulatedCluster<'a> {
         let Self { state, view, catalog, inputs, notices, populated_at_start, dangers, .. } = self;
         let secured_at_start = &mut self.secured_at_start;
         let drops_before_validation = &mut self.drops_before_validation;
-        let scripts = stored::render_scripts(catalog);
+        let initial = catalog.clone();
         let mut planned = MigrationPlan::default();
         let mut file_policies = None;
         // Tables are closed until the file finishes, so their warnings describe its result. This
@@ -263,7 +265,8 @@ impl<'a> SimulatedCluster<'a> {
             let tables =
                 plan.collections.iter().flat_map(|it| [it.name.as_str(), it.stored_name()]);
             for name in tables.chain(plan.definitions.iter().map(|_| stored::DEFINITIONS_FILE)) {
-                planned.originals.insert(name.to_owned(), scripts.get(name).cloned());
+                let original = planned.originals.entry(name.to_owned());
+                original.or_insert_with(|| stored::render_script(&initial, name));
             }
             for change in &plan.collections {
                 planned.altered.extend(list_locked(change));
@@ -327,7 +330,7 @@ impl<'a> SimulatedCluster<'a> {
 
 /// Whether `change` removes a trigger or a check, which a later step may be meant to restore.
 fn loses_guard(before: &StoredCatalog, change: &CollectionChange) -> bool {
-    let found = before.collections.iter().find(|it| it.name == change.name);
+    let found = before.collections.get(&change.name);
     let tables = found.and_then(|it| it.table.as_ref()).zip(change.table.as_ref());
     tables.is_some_and(|(old, new)| {
         old.triggers.iter().any(|it| !new.triggers.contains(it))
@@ -389,7 +392,7 @@ fn list_affected(
     loop {
         let known = affected.len();
         view.sql_schema().catalog().add_reachable_code(&mut facts);
-        for found in &before.collections {
+        for found in before.collections.iter() {
             let table = name_table(found);
             let cascades = view.collection(&found.name).is_some_and(|collection| {
                 let mut references =

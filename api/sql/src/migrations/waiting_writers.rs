@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_ddl::CollectionSet;
 use aerodb_ddl::{CollectionChange, MigrationSteps, StoredCatalog};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::{CodeFacts, CodeFeature};
@@ -42,7 +43,7 @@ pub(super) fn list_bulk_writes(
     // Deletions can cascade along foreign keys, so repeat until no more tables are added.
     loop {
         let known = written.len();
-        for found in &catalog.collections {
+        for found in catalog.collections.iter() {
             let table = name_table(found);
             let is_child = view.collection(&found.name).is_some_and(|collection| {
                 let mut references =
@@ -64,17 +65,15 @@ pub(super) fn list_bulk_writes(
 pub(super) fn describe_waits(
     view: &StateView,
     catalog: &StoredCatalog,
-    populated: &BTreeSet<String>,
+    populated: &CollectionSet,
     plan: &MigrationPlan,
 ) -> Option<String> {
-    if populated.is_empty() {
-        return None;
-    }
     let locked = &plan.altered | &plan.script.locked_collections;
     let written = &list_bulk_writes(view, catalog, &plan.script) - &locked;
     let mut clauses = Vec::new();
     for (tables, condition) in [(locked, "until it commits"), (written, "if it writes many rows")] {
-        let names: Vec<_> = tables.intersection(populated).map(String::as_str).collect();
+        let names: Vec<_> =
+            tables.iter().map(String::as_str).filter(|it| populated.contains(it)).collect();
         if !names.is_empty() {
             clauses.push(format!("writers of {} wait {condition}", names.join(", ")));
         }

@@ -99,7 +99,7 @@ impl DefinitionUndo {
     pub(crate) fn new(catalog: &StoredCatalog, plan: &DefinitionPlan, revision: u64) -> Self {
         let names: BTreeSet<_> =
             plan.collections.iter().flat_map(|it| [it.name.as_str(), it.stored_name()]).collect();
-        let collections = catalog.collections.iter().filter(|it| names.contains(it.name.as_str()));
+        let collections = names.into_iter().filter_map(|name| catalog.collections.get(name));
         let mut changed =
             StoredCatalog { collections: collections.cloned().collect(), ..Default::default() };
         if plan.definitions.is_some() {

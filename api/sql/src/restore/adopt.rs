@@ -16,6 +16,7 @@ use aerodb_ddl::{
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::view::InitialGrants;
+use aerodb_proto::SqlTableSchema;
 use aerodb_raft::ReadConsistency;
 use axum::extract::State;
 use axum::response::Response;
@@ -65,12 +66,12 @@ impl SqlAdoption {
     fn plan_creation(&self, mut catalog: StoredCatalog) -> Result<DefinitionPlan, Problem> {
         catalog.collections.retain(|found| !self.collections.contains(&found.name));
         for (name, has_integer_ids) in self.native_collections.iter().filter(|_| self.dry_run) {
-            if catalog.collections.iter().all(|found| found.name != *name) {
+            if catalog.collections.get(name).is_none() {
                 let name = name.clone();
                 let has_integer_ids = *has_integer_ids;
                 catalog
                     .collections
-                    .push(StoredCollection { name, table: None, has_integer_ids }.into());
+                    .insert(StoredCollection { name, table: None, has_integer_ids }.into());
             }
         }
         // The script states all privileges, except for sequences that have the built-in ones.
@@ -101,8 +102,10 @@ impl SqlAdoption {
     /// Whether an earlier request has installed the same tables, views, functions, triggers and
     /// file policies.
     fn is_installed(&self, catalog: &StoredCatalog) -> Result<bool, Problem> {
+        // The plan below is for no cluster, so its records lack the entries of feature level 12.
         let find_table = |name: &String| {
-            catalog.collections.iter().find(|found| found.name == *name)?.table.as_ref()
+            let record = catalog.collections.get(name)?.table.clone()?;
+            Some(SqlTableSchema { access: None, ..record })
         };
         if self.collections.iter().any(|name| find_table(name).is_none()) {
             return Ok(false);
@@ -117,7 +120,7 @@ impl SqlAdoption {
         }
         let wanted = plan.definitions.unwrap_or_default();
         let present = &catalog.definitions;
-        Ok(plan.collections.iter().all(|change| change.table.as_ref() == find_table(&change.name))
+        Ok(plan.collections.iter().all(|change| change.table == find_table(&change.name))
             && wanted.functions.iter().all(|it| present.functions.contains(it))
             && wanted.views.iter().all(|it| present.views.contains(it))
             && wanted.exposed_schemas.iter().all(|it| present.exposed_schemas.contains(it))

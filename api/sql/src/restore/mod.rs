@@ -151,7 +151,7 @@ pub(crate) fn check_layouts(
     layouts: &BTreeMap<String, RowLayout>,
     catalog: &StoredCatalog,
 ) -> Result<(), Problem> {
-    for found in &catalog.collections {
+    for found in catalog.collections.iter() {
         if let Some(saved) = layouts.get(&found.name)
             && let Some(current) = RowLayout::of(found.table.as_ref())
             && let Some(difference) = saved.describe_difference(&current)

@@ -8,8 +8,9 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_ddl::{
-    BlockContext, DefinitionAuthor, DefinitionPlan, JoinedStatements, MigrationInputs,
-    MigrationSteps, StatementSource, StoredCatalog, UnappliedStatements, plan_migration,
+    BlockContext, CollectionSet, DefinitionAuthor, DefinitionPlan, JoinedStatements,
+    MigrationInputs, MigrationSteps, StatementSource, StoredCatalog, UnappliedStatements,
+    plan_migration,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::base::sqlstate;
@@ -123,12 +124,11 @@ pub(crate) fn read_inputs(
     caller: &Caller,
     view: &Arc<StateView>,
 ) -> Result<MigrationInputs, Problem> {
-    let mut populated = BTreeSet::new();
-    for collection in view.collections() {
-        if view.has_documents(&collection)? {
-            populated.insert(collection.name.clone());
-        }
-    }
+    let counted = view.clone();
+    // A table whose rows cannot be counted is not assumed to be empty.
+    let populated = CollectionSet::matching(move |name| {
+        counted.collection(name).is_some_and(|it| counted.has_documents(&it).unwrap_or(true))
+    });
     let buckets =
         get_dependencies(state).buckets.files(view)?.into_iter().filter_map(|(path, file)| {
             Some((path.split_once('/')?.1.to_owned(), file.as_object()?.clone()))

@@ -78,9 +78,8 @@ impl DefinitionStep<'_> {
         let mut plan = plan_statements(&catalog, &statements)
             .map_err(|failure| convert_error(&failure.error))?;
         let columns = [self.temporary, self.former_temporary];
-        add_unchanged_tables(&catalog, &mut plan, |name| {
-            columns.iter().flatten().any(|column| column.collection == name)
-        })?;
+        let needed = columns.iter().flatten().map(|column| column.collection.as_str());
+        add_unchanged_tables(&catalog, &mut plan, needed.collect())?;
         for change in &mut plan.collections {
             if self.is_rewrite && !change.is_recreated {
                 change.requires_empty = None;

@@ -70,7 +70,7 @@ fn preserve_migration(catalog: &StoredCatalog, plan: &mut DefinitionPlan) {
     for change in plan.collections.iter_mut().filter(|it| unavailable.contains_key(&it.name)) {
         change.before = None;
         change.after = None;
-        let stored = catalog.collections.iter().find(|it| it.name == change.name);
+        let stored = catalog.collections.get(&change.name);
         if let Some(stored) = stored.and_then(|it| it.table.as_ref())
             && let Some(table) = &mut change.table
         {

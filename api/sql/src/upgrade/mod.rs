@@ -16,11 +16,12 @@ mod access_forms;
 pub(crate) mod access_rules;
 mod generated_values;
 mod steps;
+mod table_entries;
 mod text_indexes;
 mod unique_keys;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use aerodb_api_core::audit::with_audit_entry_by;
@@ -28,8 +29,8 @@ use aerodb_api_core::caller::{Caller, RouteAccess};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_ddl::{are_definitions_outdated, is_table_outdated};
-use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
+use aerodb_engine::{Catalog, StateView};
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
 use http::StatusCode;
@@ -84,14 +85,12 @@ pub fn start_sql_upgrades(state: &ApiState) {
 
 async fn watch_catalog(state: ApiState) {
     let mut pause = Duration::ZERO;
+    // The catalog and the feature level at which nothing was left to upgrade.
+    let mut upgraded = None;
     loop {
         tokio::time::sleep(pause).await;
         let is_due = state.catalog().awaits_access_conversion()
-            || (state.handle().is_leader()
-                && (has_outdated_records(&state)
-                    || has_pending_checks(&state)
-                    || access_forms::is_due(&state))
-                && state.local().is_ok_and(|view| can_upgrade(&view)));
+            || (state.handle().is_leader() && is_upgrade_due(&state, &mut upgraded));
         // A conflict only means that the catalog has changed meanwhile, so it causes no backoff.
         if is_due
             && let Err(problem) = upgrade_catalog(&state).await
@@ -111,6 +110,26 @@ async fn watch_catalog(state: ApiState) {
             pause = CHECK_INTERVAL;
         }
     }
+}
+
+/// Whether the leader can upgrade something now. It visits the tables only if the state differs
+/// from `upgraded`, which it sets when they are all current.
+fn is_upgrade_due(state: &ApiState, upgraded: &mut Option<(Weak<Catalog>, u32)>) -> bool {
+    // This comes first, so that the checks below see no older catalog.
+    let catalog = Arc::downgrade(&state.catalog());
+    let Ok(view) = state.local() else { return false };
+    let level = view.feature_level();
+    if upgraded.as_ref().is_some_and(|known| known.0.ptr_eq(&catalog) && known.1 == level) {
+        return false;
+    }
+    let has_work = has_outdated_records(state)
+        || has_pending_checks(state)
+        || access_forms::is_due(state)
+        || table_entries::is_due(&view);
+    if !has_work {
+        *upgraded = Some((catalog, level));
+    }
+    has_work && can_upgrade(&view)
 }
 
 fn has_outdated_records(state: &ApiState) -> bool {
@@ -193,7 +212,13 @@ async fn upgrade_catalog(state: &ApiState) -> Result<(), Problem> {
         }
     } else if !has_pending_checks(state) {
         // This waits for the checks, because storing a record discards its staged indexes.
-        let plan = move || Ok(access_forms::plan_steps(&view));
+        let plan = move || {
+            if access_forms::is_due(&planning) || !table_entries::is_due(&view) {
+                Ok(access_forms::plan_steps(&view))
+            } else {
+                table_entries::plan_steps(&view)
+            }
+        };
         let steps = run_planner(state, &caller, plan).await?;
         submit_steps(state, &caller, steps, revision).await?;
     } else if list_tables_with(&view, SqlUpgradeOutcome::KeysPending).is_empty() {

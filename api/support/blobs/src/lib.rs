@@ -254,11 +254,11 @@ impl ContentState {
     fn holders(&self) -> Vec<String> {
         let catalog = self.handle.catalog();
         let holds = |collection: &&Arc<aerodb_proto::Collection>| {
-            collection.name.starts_with('_')
-                && collection.dropped().is_none()
+            collection.dropped().is_none()
                 && collection.indexes.iter().any(|index| index.name == "content")
         };
-        catalog.iter().filter(holds).map(|collection| collection.name.clone()).collect()
+        let system = catalog.list_with(aerodb_engine::CollectionProperty::System);
+        system.filter(holds).map(|collection| collection.name.clone()).collect()
     }
 
     /// `kib` of the memory that `all` share.

@@ -453,7 +453,7 @@ impl AdoptionPlanner<'_> {
         let model = &*model;
         let shared = SqlDefinitions {
             source: render_definitions(model),
-            ..describe_definitions(model, list_sequences(model))
+            ..describe_definitions(model, list_sequences(model, model.sequences.keys()))
         };
         let mut contents = vec![("_sql".to_owned(), render_definitions_file(&shared))];
         for (key, table) in &model.tables {

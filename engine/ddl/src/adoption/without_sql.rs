@@ -11,6 +11,7 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_engine::COLLECTIONS_MAX;
 use aerodb_proto::{Index, NativeTable, Policy};
 use aerodb_sql::FullName;
 
@@ -26,7 +27,6 @@ use crate::model::grants::GrantObject;
 use crate::model::plan::{CollectionPlan, NoteCause, NoteKind, NoteSubject, PlanNote, ProjectPlan};
 use crate::model::roles::AUTHENTICATOR;
 use crate::planning::lenient::{ObjectKind, SkippedPart};
-use crate::translation::COLLECTIONS_MAX;
 use crate::translation::indexes::{IndexRequest, translate_indexes};
 use crate::translation::policies::{
     DatabaseFacts, FilterUse, SERVICE_ROLES, describe_user_role, is_user_role, list_user_roles,

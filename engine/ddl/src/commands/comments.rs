@@ -4,6 +4,8 @@
 //! `ObjectPart::WHOLE` for the object itself. `model.identities` holds the OID and the comment of
 //! each part.
 
+use std::collections::BTreeMap;
+
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::list_row_references;
 use aerodb_sql::{FullName, SqlError, SqlResult, SqlValue};
@@ -213,9 +215,7 @@ impl DefinitionReader {
         &self,
         FullName { schema, name }: &FullName,
     ) -> Option<CommentTarget> {
-        let mut tables = self.model.tables.iter();
-        let (key, _) =
-            tables.find(|(key, table)| key.schema == *schema && table.has_index(name))?;
+        let key = self.model.find_indexed_table(&FullName::new(schema, name))?;
         Some((ObjectName::Relation(key.clone()), ObjectPart::new(PartKind::Index, name)))
     }
 
@@ -223,8 +223,9 @@ impl DefinitionReader {
         &self,
         FullName { schema, name }: &FullName,
     ) -> Option<CommentTarget> {
-        let mut partitions = self.model.tables.values().flat_map(ModelTable::list_partitions);
+        let partitions = self.model.list_all_partitions();
         let key = partitions
+            .iter()
             .find(|key| key.schema == *schema && self.model.has_inherited_index(key, name))?;
         Some((ObjectName::Relation(key.clone()), ObjectPart::new(PartKind::Index, name)))
     }
@@ -291,7 +292,9 @@ impl DefinitionReader {
         let is_in_primary_key =
             indexes.iter().flatten().any(|index| index.is_primary && is_built_on(index, column));
         let mut recreated = Vec::new();
-        for (key, table) in &self.model.tables {
+        let mut tables = BTreeMap::from_iter(self.model.list_referencing(retyped));
+        tables.extend(self.model.tables.get_key_value(retyped));
+        for (key, table) in tables {
             for partition in table.list_partitions() {
                 let referring = table.foreign_keys.iter().filter(|it| {
                     let is_implied = it.referred.is_empty() && is_in_primary_key;

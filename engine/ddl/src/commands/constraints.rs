@@ -174,7 +174,7 @@ impl DefinitionReader {
     }
 
     fn check_constraint_count(&mut self, key: &FullName) -> SqlResult<()> {
-        self.spend_search()?;
+        self.spend(1)?;
         let table = self.edit_table(key, USE_INDEX_API)?;
         if table.indexes.len() + table.checks.len() + table.foreign_keys.len() >= CONSTRAINTS_MAX {
             return Err(exceed("constraints_max", CONSTRAINTS_MAX));
@@ -542,10 +542,9 @@ impl DefinitionReader {
             self.drop_inert_part(&partition, &part);
             return Ok(());
         }
-        let mut tables = self.model.tables.iter_mut();
-        let Some((owner, table)) =
-            tables.find(|(at, it)| at.schema == key.schema && it.has_index(&key.name))
-        else {
+        let owner = self.model.find_indexed_table(key).cloned();
+        let table = owner.as_ref().and_then(|owner| self.model.tables.get_mut(owner));
+        let Some((owner, table)) = owner.zip(table) else {
             let mut error = report_missing_relation(key);
             error.code = sqlstate::UNDEFINED_OBJECT;
             return self.fail_unless(is_optional, error);
@@ -557,7 +556,6 @@ impl DefinitionReader {
         }
         table.indexes.retain(|index| index.name != key.name);
         table.origin = self.origin;
-        let owner = owner.clone();
         self.drop_unique_users(&owner, &format!("index {}", key.name), cascades)
     }
 }
@@ -617,9 +615,10 @@ impl DefinitionReader {
         cursor.is_at("(").then(|| cursor.take_group()).transpose()?;
         if cursor.eat_any(&["index", "table"]).is_some() {
             cursor.eat("concurrently");
-            let FullName { schema, name } = cursor.read_key()?;
-            for (key, table) in self.model.tables.iter_mut().filter(|(key, _)| key.schema == schema)
-            {
+            let target = cursor.read_key()?;
+            let key = self.model.find_indexed_table(&target).unwrap_or(&target).clone();
+            let name = target.name;
+            if let Some(table) = self.model.tables.get_mut(&key) {
                 table.is_reindexed |= key.name == name;
                 for index in
                     table.indexes.iter_mut().filter(|it| key.name == name || it.name == name)

@@ -9,6 +9,7 @@ use super::tables::USE_COLLECTION_API;
 use super::types::report_missing_type;
 use crate::derivation::foreign_keys::is_unique;
 use crate::model::column_edits::ColumnEdit;
+use crate::model::list_keys;
 use crate::model::table_parts::ForeignKey;
 use crate::model::{
     AnnotationKind, ObjectName, ObjectPart, PartKind, describe_key, report_missing_relation,
@@ -75,7 +76,7 @@ impl DefinitionReader {
             return self.drop_views(&keys, is_optional, cascades);
         }
         for key in &keys {
-            self.spend_search()?;
+            self.spend(1)?;
             match kind {
                 "type" | "domain" => self.drop_type(key, is_optional, cascades)?,
                 "sequence" => self.drop_sequence(key, is_optional, cascades)?,
@@ -120,10 +121,7 @@ impl DefinitionReader {
         is_dependent: impl Fn(&ForeignKey) -> bool,
     ) -> Vec<String> {
         let mut removed = Vec::new();
-        for (key, known) in &self.model.tables.clone() {
-            if known.foreign_keys.iter().all(|it| it.table != *target) {
-                continue;
-            }
+        for key in &list_keys(self.model.list_referencing(target)) {
             let Some(table) = self.model.tables.get_mut(key) else { continue };
             let dependents =
                 table.foreign_keys.extract_if(.., |it| it.table == *target && is_dependent(it));
@@ -289,7 +287,7 @@ impl DefinitionReader {
         name: &str,
         cascades: bool,
     ) -> SqlResult<Vec<String>> {
-        self.spend_search()?;
+        self.spend(1)?;
         let dependents = self.remove_references(key, |it| it.referred.iter().any(|it| it == name));
         let object = ObjectName::Relation(key.clone());
         let identities = &mut self.model.identities;

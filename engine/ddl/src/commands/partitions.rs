@@ -43,7 +43,7 @@ impl ModelTable {
 impl DefinitionModel {
     /// The table that has the partition `key`.
     pub(crate) fn find_parent(&self, key: &FullName) -> Option<FullName> {
-        self.tables.iter().find(|(_, it)| it.has_partition(key)).map(|(parent, _)| parent.clone())
+        self.find_partitioned(key).map(|(parent, _)| parent.clone())
     }
 }
 
@@ -58,7 +58,7 @@ impl DefinitionReader {
         let method = method.ok_or_else(|| cursor.reject("HASH, LIST or RANGE"))?;
         let mut elements = *cursor;
         if elements
-            .read_group(|cursor| IndexClauses::default().read_key(cursor))
+            .read_group(|cursor| IndexClauses::default().read_key(&self.model, cursor))
             .is_ok_and(|keys| keys.iter().any(|key| !key.operator_class.is_empty()))
         {
             return Err(cursor.locate(refuse("an operator class in a partition key", "Remove it.")));

@@ -192,11 +192,6 @@ impl DefinitionReader {
         Ok(())
     }
 
-    /// Counts a search through all relations.
-    pub(super) fn spend_search(&mut self) -> SqlResult<()> {
-        self.spend(1 + (self.model.tables.len() + self.model.sequences.len()) / 64)
-    }
-
     pub(crate) fn notify(&mut self, level: &str, message: String) {
         let notice = SqlNotice { level: level.to_owned(), message };
         if self.notices.len() < NOTICES_MAX && !self.notices.contains(&notice) {
@@ -289,7 +284,7 @@ impl DefinitionReader {
 
     /// Applies a statement that is not a `DO` block, without firing event triggers.
     pub(super) fn apply_plain(&mut self, text: &str) -> SqlResult<()> {
-        self.spend_search()?;
+        self.spend(1)?;
         let replaced = self.replace_key_login(text);
         let text = replaced.as_deref().unwrap_or(text);
         let captured = self.search_path.as_ref().map(|path| capture_current_path(text, path));
@@ -485,7 +480,7 @@ impl DefinitionReader {
         let owner = if cursor.eat("authorization") { self.read_new_owner(cursor)? } else { None };
         // `DROP SCHEMA public` only empties it, possibly in an earlier statement of a connection.
         let was_dropped = name == "public" && std::mem::take(&mut self.is_public_dropped);
-        let has_tables = self.model.tables.keys().any(|FullName { schema, .. }| *schema == name);
+        let has_tables = self.model.has_table_in(&name);
         if was_dropped || (name == "public" && !has_tables && !is_optional) {
             if owner.is_some() {
                 self.set_owner(&ObjectName::Schema(name), owner.as_deref());

@@ -8,6 +8,7 @@ use super::reader::DefinitionReader;
 use super::tables::USE_COLLECTION_API;
 use crate::model::ObjectName;
 use crate::model::column_edits::ColumnEdit;
+use crate::model::list_keys;
 use crate::syntax::cursor::StatementCursor;
 
 impl DefinitionReader {
@@ -71,16 +72,12 @@ impl DefinitionReader {
         self.model.identities.rename_published_column(&object, &from, &to);
 
         // Update the foreign keys that refer to the column, and the sequences that it owns.
-        for foreign_key in self.model.tables.values_mut().flat_map(|it| &mut it.foreign_keys) {
-            if foreign_key.table == *key {
-                foreign_key.referred.iter_mut().for_each(rename);
-            }
-        }
-        for sequence in self.model.sequences.values_mut() {
-            if let Some((owner_table, owner_column)) = &mut sequence.owner
-                && *owner_table == *key
-            {
-                rename(owner_column);
+        self.model
+            .edit_keys_to(key, |foreign_key| foreign_key.referred.iter_mut().for_each(rename));
+        for sequence in list_keys(self.model.list_owned_sequences(Some(key))) {
+            let sequence = self.model.sequences.get_mut(&sequence);
+            if let Some((_, column)) = sequence.and_then(|it| it.owner.as_mut()) {
+                rename(column);
             }
         }
         Ok(())

@@ -4,6 +4,7 @@
 //! else. Each is updated from the other on demand: `compile` rebuilds the catalog after the model
 //! has changed, and `collect_routines` copies changed routines back into the model.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aerodb_engine::sql::{SqlSchema, StoredTrigger};
@@ -51,6 +52,8 @@ const SOURCE_BYTES_PER_UNIT: usize = 1024;
 const PARSED_BYTES_PER_UNIT: usize = 64;
 const ENUM_LABELS_PER_UNIT: usize = 16;
 const FUNCTIONS_PER_UNIT: usize = 4;
+/// Most compilations reuse all but a few tables.
+pub(super) const TABLES_PER_UNIT: usize = 64;
 const UNITS_PER_VIEW: usize = 4;
 
 impl DefinitionReader {
@@ -89,10 +92,17 @@ impl DefinitionReader {
         model.service_triggers = StoredTrigger::decode_shared(&definitions);
         let functions = definitions.functions.into_iter().map(ModelFunction::decode);
         model.functions = functions.collect::<Vec<_>>().into();
-        let names = model.tables.iter().map(|(key, table)| table.name_collection(key));
-        let names = names.chain(model.native_collections.keys().cloned());
-        model.triggers =
-            names.map(|name| (name.clone(), compiled.list_stored_triggers(&name))).collect();
+        // Only the collections that differ from the last compilation can have other triggers.
+        let earlier = self.earlier.as_deref().map(|earlier| &*earlier.compilation);
+        let Some(base) = self.last_compilation.as_deref().or(earlier) else { return };
+        let edited = model.triggers.list_differences(&base.model.triggers, PartialEq::eq);
+        let mut names: BTreeSet<String> = edited.into_iter().cloned().collect();
+        names.extend(compiled.list_retriggered(&base.compiled).into_iter().map(str::to_owned));
+        for name in names {
+            let triggers =
+                model.has_collection(&name).then(|| compiled.list_stored_triggers(&name));
+            model.triggers.set(name, triggers);
+        }
     }
 
     /// The interpreter's catalog for the current definitions.
@@ -115,7 +125,10 @@ impl DefinitionReader {
     pub(crate) fn update_compilation(&mut self) -> SqlResult<Arc<ModelCompilation>> {
         self.collect_routines();
         let model = &self.model;
-        let units = model.tables.len() + model.functions.len() + model.views.len() * UNITS_PER_VIEW;
+        let units = 1
+            + model.tables.len() / TABLES_PER_UNIT
+            + model.functions.len()
+            + model.views.len() * UNITS_PER_VIEW;
         self.spend(units)?;
         let earlier = self.earlier.as_deref().map(|earlier| &*earlier.compilation);
         let compilation = Arc::new(ModelCompilation::new(

@@ -6,6 +6,7 @@
 //! A statement is *strict* unless it comes from stored definitions or project files, which can
 //! contain what only an earlier release accepted. `aerodb move` imports a PostgreSQL database.
 
+use aerodb_engine::COLLECTIONS_MAX;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{FullName, SqlError, SqlResult};
 
@@ -15,6 +16,7 @@ use super::sequence_options::{
 };
 use super::tables::USE_COLLECTION_API;
 use crate::model::grants::{GrantObject, GrantSet, SEQUENCE_PRIVILEGES};
+use crate::model::list_keys;
 use crate::model::{
     AnnotationKind, ElementType, ModelCheck, ModelColumn, ModelSequence, ObjectName, ObjectPart,
     ValueSource, report_duplicate_relation, report_missing_relation,
@@ -23,7 +25,7 @@ use crate::rendering::render_type;
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
 
 /// The maximum number of sequences in a cluster.
-const SEQUENCES_MAX: usize = 2_000;
+const SEQUENCES_MAX: usize = 2 * COLLECTIONS_MAX;
 const DEFAULT_SEQUENCE: ModelSequence =
     ModelSequence { start: 1, increment: 1, bounds: None, owner: None, grants: GrantSet::EMPTY };
 
@@ -197,7 +199,12 @@ impl DefinitionReader {
         let owner = Some((table.clone(), name.to_owned()));
         let kind = AnnotationKind::SequenceType;
         let mut serials = Vec::new();
-        for (key, _) in self.model.sequences.iter().filter(|(_, it)| it.owner == owner) {
+        for (key, _) in self
+            .model
+            .list_owned_sequences(Some(table))
+            .into_iter()
+            .filter(|(_, it)| it.owner == owner)
+        {
             if self.model.find_typing_column(key).is_some() && !self.is_identity_sequence(key) {
                 serials.push(key.clone());
             }
@@ -348,16 +355,14 @@ impl DefinitionReader {
 
     /// Drops the sequences of a table, or of one of its columns.
     pub(crate) fn drop_owned_sequences(&mut self, table: &FullName, column: Option<&str>) {
-        let mut dropped = Vec::new();
-        self.model.sequences.retain(|key, sequence| {
-            let is_owned = sequence.owner.as_ref().is_some_and(|(owning_table, owning_column)| {
-                owning_table == table && column.is_none_or(|name| name == owning_column)
-            });
-            if is_owned {
-                dropped.push(key.clone());
-            }
-            !is_owned
+        let mut owned = self.model.list_owned_sequences(Some(table));
+        owned.retain(|(_, sequence)| {
+            column.is_none_or(|name| sequence.owner.as_ref().is_some_and(|(_, own)| own == name))
         });
+        let dropped = list_keys(owned);
+        for key in &dropped {
+            self.model.sequences.remove(key);
+        }
         self.revalidates_all |= dropped.iter().any(|key| self.may_use_sequence(key));
     }
 
@@ -373,7 +378,8 @@ impl DefinitionReader {
             }
             source => source.sequence() == Some(key),
         };
-        let mut tables = self.model.tables.values();
+        let users = self.model.list_sequence_users(key).into_iter();
+        let mut tables = users.chain(self.model.list_sequence_callers()).map(|(_, table)| table);
         let mut domains = self.model.domains.values();
         tables.any(|table| table.columns.iter().any(is_in_column) || is_in_checks(&table.checks))
             || domains.any(|it| it.default.iter().any(has_name) || is_in_checks(&it.checks))
@@ -381,12 +387,7 @@ impl DefinitionReader {
 
     /// Removes the defaults that use the dropped sequence `key`, and returns their descriptions.
     pub(super) fn remove_sequence_defaults(&mut self, key: &FullName) -> Vec<String> {
-        let mut users: Vec<FullName> = Vec::new();
-        for (name, table) in &self.model.tables {
-            if table.columns.iter().any(|it| it.source.sequence() == Some(key)) {
-                users.push(name.clone());
-            }
-        }
+        let users = list_keys(self.model.list_sequence_users(key));
         let mut removed = Vec::new();
         for name in &users {
             let Some(table) = self.model.tables.get_mut(name) else { continue };
@@ -411,7 +412,6 @@ impl DefinitionReader {
         if self.model.sequences.remove(key).is_none() {
             return self.fail_unless(is_optional, report_missing_relation(key));
         }
-        self.spend(self.measure_model())?;
         let dependents = self.remove_sequence_defaults(key);
         self.report_dependents(&format!("sequence {}", key.name), dependents, cascades)
     }

@@ -8,6 +8,7 @@ use aerodb_sql::{FullName, SqlError, SqlResult};
 use super::reader::DefinitionReader;
 use super::tables::USE_COLLECTION_API;
 use crate::derivation::records::is_id_counter;
+use crate::model::list_keys;
 use crate::model::{
     ModelColumn, ModelTable, ObjectName, PartKind, TableDeclaration, ValueSource, imply_collection,
     report_duplicate_relation, report_missing_relation,
@@ -73,13 +74,12 @@ impl DefinitionReader {
             table.stored_key = Some(from.clone());
         }
         self.model.tables.insert(to.clone(), table);
-        let keys = self.model.tables.values_mut().flat_map(|it| &mut it.foreign_keys);
-        keys.filter(|key| key.table == *from).for_each(|key| key.table.clone_from(to));
-        let mut owned = Vec::new();
-        for (key, sequence) in &mut self.model.sequences {
-            if let Some(owner) = sequence.owner.as_mut().filter(|owner| owner.0 == *from) {
+        self.model.edit_keys_to(from, |key| key.table.clone_from(to));
+        let owned = list_keys(self.model.list_owned_sequences(Some(from)));
+        for key in &owned {
+            if let Some(owner) = self.model.sequences.get_mut(key).and_then(|it| it.owner.as_mut())
+            {
                 owner.0.clone_from(to);
-                owned.push(key.clone());
             }
         }
         // A sequence is always in the schema of the table that owns it.
@@ -114,7 +114,8 @@ impl DefinitionReader {
             let what = format!("renaming or moving sequence {}", from.name);
             return Err(refuse(&what, "Create another sequence, and call setval."));
         }
-        for table in self.model.tables.values_mut() {
+        for key in list_keys(self.model.list_sequence_users(from)) {
+            let Some(table) = self.model.tables.get_mut(&key) else { continue };
             for column in table.columns.iter_mut().filter(|it| it.source.sequence() == Some(from)) {
                 if let ValueSource::Sequence(sequence) | ValueSource::Identity { sequence, .. } =
                     &mut column.source
@@ -176,10 +177,9 @@ impl DefinitionReader {
             self.rename_inert_part(partition, &part, &to.name);
             return Ok(());
         }
-        let mut tables = self.model.tables.iter_mut();
-        let Some((parent, table)) =
-            tables.find(|(at, it)| at.schema == key.schema && it.has_index(&key.name))
-        else {
+        let parent = self.model.find_indexed_table(key).cloned();
+        let table = parent.as_ref().and_then(|parent| self.model.tables.get_mut(parent));
+        let Some((parent, table)) = parent.zip(table) else {
             return Err(SqlError::new(
                 sqlstate::WRONG_OBJECT_TYPE,
                 format!("\"{}\" is not an index", key.name),
@@ -192,7 +192,7 @@ impl DefinitionReader {
         table.origin = self.origin;
         self.is_stale = true;
         let is_constraint = table.has_indexed_constraint(&to.name);
-        let parent = ObjectName::Relation(parent.clone());
+        let parent = ObjectName::Relation(parent);
         self.model.identities.rename_part(&parent, PartKind::Index, &key.name, &to.name);
         if is_constraint {
             self.model.identities.rename_part(&parent, PartKind::Constraint, &key.name, &to.name);

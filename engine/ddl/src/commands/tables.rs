@@ -1,5 +1,6 @@
 //! `CREATE TABLE` and `ALTER TABLE`.
 
+use aerodb_engine::COLLECTIONS_MAX;
 use aerodb_proto::SqlCollation;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{CatalogObject, list_row_references};
@@ -22,7 +23,6 @@ use crate::rendering::settings::COLLECTION;
 use crate::syntax::cursor::{StatementCursor, advise, exceed, refuse};
 use crate::syntax::tokens::tokenize;
 use crate::syntax::triggers::eat_switch;
-use crate::translation::COLLECTIONS_MAX;
 
 /// The maximum number of columns in a table, as in PostgreSQL.
 const COLUMNS_MAX: usize = 1_600;
@@ -196,23 +196,18 @@ impl DefinitionReader {
     /// login role has in another schema.
     fn check_served_name(&self, key: &FullName) -> SqlResult<()> {
         let model = &self.model;
-        for (object, owner) in model.list_owners() {
-            if let ObjectName::Relation(other) = object
-                && other.schema != "public"
-                && model
-                    .tables
-                    .get(other)
-                    .is_some_and(|it| it.name_collection(other) == imply_collection(key))
-                && model.is_confined(owner)
-            {
-                let other = describe_key(other);
-                let message = format!(
-                    "the HTTP API already serves table {other} of role {owner} as {}",
-                    key.name
-                );
-                let error = SqlError::new(sqlstate::DUPLICATE_TABLE, message);
-                return Err(advise(error, &format!("Choose another name, or rename {other}.")));
-            }
+        if let Some((other, _)) = model.find_stored_in(&imply_collection(key))
+            && other.schema != "public"
+            && let Some(owner) = model.find_relation_owner(other)
+            && model.is_confined(owner)
+        {
+            let other = describe_key(other);
+            let message = format!(
+                "the HTTP API already serves table {other} of role {owner} as {}",
+                key.name
+            );
+            let error = SqlError::new(sqlstate::DUPLICATE_TABLE, message);
+            return Err(advise(error, &format!("Choose another name, or rename {other}.")));
         }
         Ok(())
     }
@@ -442,7 +437,7 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
         key: &FullName,
     ) -> SqlResult<()> {
-        self.spend_search()?;
+        self.spend(1)?;
         let is_always_secured = self.model.is_native(key) || self.model.is_service_relation(key);
         if self.apply_inert_action(cursor, key)?
             || (is_always_secured && cursor.eat("enable row level security"))

@@ -182,10 +182,8 @@ impl DefinitionReader {
     /// In PostgreSQL, `DISABLE TRIGGER ALL` also suspends foreign keys. A leader of release 0.4.0
     /// runs their actions, so reloading the table would delete or change the referencing rows.
     fn check_no_key_actions(&self, target: &FullName) -> SqlResult<()> {
-        for key in self.model.tables.values().flat_map(|table| &table.foreign_keys) {
-            if key.table == *target
-                && (is_writing_action(&key.on_delete) || is_writing_action(&key.on_update))
-            {
+        for key in self.model.list_keys_to(target) {
+            if is_writing_action(&key.on_delete) || is_writing_action(&key.on_update) {
                 return Err(refuse_suspension(&key.name));
             }
         }

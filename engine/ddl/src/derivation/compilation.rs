@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use aerodb_engine::sql::SqlSchema;
+use aerodb_engine::sql::{SchemaChange, SqlSchema};
 use aerodb_proto::{
     Collection, SqlIndexDeclaration, SqlIndexKey, SqlTableDeclaration, SqlTableSchema,
 };
@@ -21,13 +21,15 @@ use crate::model::{CopyOnWrite, DefinitionModel, ModelTable};
 /// The number of possible IDs for these collections. Views and built-in tables have higher IDs.
 const ID_RANGE: u32 = 1 << 24;
 
+type TableCollections = SharedMap<FullName, Arc<Collection>>;
+
 /// A model with its compiled form.
 pub(crate) struct ModelCompilation {
     pub(crate) model: DefinitionModel,
     pub(crate) compiled: CopyOnWrite<SqlSchema>,
     /// The collection that describes each table. Successive compilations share the `Arc` of a table
     /// as long as no change affects it.
-    pub(crate) collections: SharedMap<FullName, Arc<Collection>>,
+    pub(crate) collections: TableCollections,
 }
 
 impl ModelCompilation {
@@ -38,48 +40,63 @@ impl ModelCompilation {
         earlier: Option<&Self>,
         previous: Option<&SqlSchema>,
     ) -> Self {
+        model.update_index();
         let differences = earlier.and_then(|it| TableDifferences::find(&it.model, &model));
-        let base = earlier.zip(differences.as_ref());
-        let collections = describe_collections(&model, base);
-        // Reuse the earlier list of sequences if the change is local (see `is_local_change`).
-        let sequences = match base {
-            Some((earlier, differences)) if differences.is_local => {
-                earlier.compiled.sequences().to_vec()
-            }
-            _ => list_sequences(&model),
-        };
-        // If only tables have changed, replace them in the earlier catalog. Otherwise compile all.
-        let compiled = if let Some((earlier, _)) = base
-            && earlier.compiled.sequences() == sequences
-            && has_same_code(&earlier.model, &model)
-            && let Some(replaced) = earlier.replace_tables(&collections)
-        {
-            replaced
-        } else {
-            CopyOnWrite::from(SqlSchema::compile(
-                &list_inputs(&model, &collections),
-                &describe_definitions(&model, sequences),
-                previous.or(earlier.map(|earlier| &*earlier.compiled)),
-            ))
+        let (compiled, collections) = match earlier.zip(differences) {
+            Some((earlier, differences)) => earlier.update(&model, &differences, previous),
+            None => compile_all(&model, previous.or(earlier.map(|earlier| &*earlier.compiled))),
         };
         Self { model, compiled, collections }
     }
 
-    /// Returns a copy of the compiled catalog in which the changed tables are replaced by those of
-    /// `wanted`. Returns `None` if that is not enough, and a full compilation is needed.
-    fn replace_tables(
+    /// Compiles `model` by replacing the parts of this compilation that `differences` affect.
+    fn update(
         &self,
-        wanted: &SharedMap<FullName, Arc<Collection>>,
-    ) -> Option<CopyOnWrite<SqlSchema>> {
-        let keys = self
-            .collections
-            .list_differences(wanted, |old, new| Arc::ptr_eq(old, new) || old == new);
-        if keys.is_empty() {
-            return Some(self.compiled.clone());
+        model: &DefinitionModel,
+        differences: &TableDifferences<'_>,
+        previous: Option<&SqlSchema>,
+    ) -> (CopyOnWrite<SqlSchema>, TableCollections) {
+        let mut collections = self.collections.clone();
+        let mut change = SchemaChange::default();
+        let mut ids = CollectionIds { taken: Some(&self.compiled), chosen: BTreeSet::new() };
+        for &key in &differences.stale {
+            let old = self.collections.get(key);
+            let known = if differences.is_local {
+                old.and_then(|it| it.sql_table.as_deref())
+            } else {
+                None
+            };
+            let new = model.tables.get(key).map(|table| {
+                let id = old.map_or_else(|| ids.choose(&table.name_collection(key)), |it| it.id);
+                describe_collection(model, (key, table), id, known)
+            });
+            if old != new.as_ref() {
+                change.removed.extend(old.map(|collection| collection.id));
+                change.added.extend(new.clone());
+            }
+            collections.set(key.clone(), new);
         }
-        let changed: Option<Vec<_>> =
-            keys.into_iter().map(|key| wanted.get(key).cloned()).collect();
-        self.compiled.replace_tables(&changed?).map(CopyOnWrite::from)
+        for name in
+            differences.triggered.iter().filter(|it| model.native_collections.contains_key(**it))
+        {
+            let Some(id) = self.compiled.find_table(name).map(|table| table.id()) else { continue };
+            change.removed.push(id);
+            change.added.push(describe_native_collection(model, name, id));
+        }
+        let mut sequences = self.compiled.sequences().to_vec();
+        if !differences.sequences.is_empty() {
+            sequences
+                .retain(|it| !differences.sequences.contains(&FullName::new(&it.schema, &it.name)));
+            sequences.extend(list_sequences(model, differences.sequences.iter().copied()));
+            sequences.sort_by(|a, b| (&a.schema, &a.name).cmp(&(&b.schema, &b.name)));
+        }
+        let is_same = self.compiled.sequences() == sequences && has_same_code(&self.model, model);
+        if is_same && change.removed.is_empty() && change.added.is_empty() {
+            return (self.compiled.clone(), collections);
+        }
+        let definitions = (!is_same).then(|| describe_definitions(model, sequences));
+        change.definitions = definitions.as_ref();
+        (self.compiled.update(&change, previous).into(), collections)
     }
 
     /// Whether the table `key` has the same description in both compilations, because no change
@@ -90,62 +107,49 @@ impl ModelCompilation {
     }
 }
 
-/// Describes all tables of `model`. With a `base`, only the tables that differ from that earlier
-/// compilation are described again.
-fn describe_collections(
+fn compile_all(
     model: &DefinitionModel,
-    base: Option<(&ModelCompilation, &TableDifferences<'_>)>,
-) -> SharedMap<FullName, Arc<Collection>> {
-    let Some((earlier, differences)) = base else {
-        let tables = model.tables.iter();
-        return tables
-            .map(|(key, it)| (key.clone(), describe_collection(model, key, it, None)))
-            .collect();
-    };
-    let mut collections = earlier.collections.clone();
-    for &key in &differences.stale {
-        let known = if differences.is_local { earlier.collections.get(key) } else { None };
-        let known = known.and_then(|collection| collection.sql_table.as_deref());
-        if let Some(table) = model.tables.get(key) {
-            collections.insert(key.clone(), describe_collection(model, key, table, known));
-        } else {
-            collections.remove(key);
-        }
+    previous: Option<&SqlSchema>,
+) -> (CopyOnWrite<SqlSchema>, TableCollections) {
+    let mut ids = CollectionIds { taken: None, chosen: BTreeSet::new() };
+    let mut collections = TableCollections::default();
+    for (key, table) in &model.tables {
+        let id = ids.choose(&table.name_collection(key));
+        collections.insert(key.clone(), describe_collection(model, (key, table), id, None));
     }
-    collections
+    let mut inputs: Vec<_> = collections.values().cloned().collect();
+    for name in model.native_collections.keys() {
+        inputs.push(describe_native_collection(model, name, ids.choose(name)));
+    }
+    let definitions = describe_definitions(model, list_sequences(model, model.sequences.keys()));
+    (SqlSchema::compile(&inputs, &definitions, previous).into(), collections)
 }
 
-/// The collections to compile: those of `tables`, followed by those that SQL did not create.
-fn list_inputs(
-    model: &DefinitionModel,
-    tables: &SharedMap<FullName, Arc<Collection>>,
-) -> Vec<Arc<Collection>> {
-    let mut collections: Vec<_> = tables.values().cloned().collect();
-    for (name, has_integer_ids) in &model.native_collections {
-        collections.push(Arc::new(Collection {
-            id: choose_id(name),
-            name: name.clone(),
-            integer_ids: *has_integer_ids,
-            sql_table: describe_native(model, name).map(Box::new),
-            ..Collection::default()
-        }));
-    }
-    resolve_id_collisions(&mut collections);
-    collections
+/// Describes a collection that SQL did not create.
+fn describe_native_collection(model: &DefinitionModel, name: &str, id: u32) -> Arc<Collection> {
+    Arc::new(Collection {
+        id,
+        name: name.to_owned(),
+        integer_ids: model.native_collections[name],
+        sql_table: describe_native(model, name).map(Box::new),
+        ..Collection::default()
+    })
 }
 
 /// Describes one table. `known` is its earlier record, if parts of that can be reused.
 fn describe_collection(
     model: &DefinitionModel,
-    key: &FullName,
-    table: &ModelTable,
+    (key, table): (&FullName, &ModelTable),
+    id: u32,
     known: Option<&SqlTableSchema>,
 ) -> Arc<Collection> {
     let name = table.name_collection(key);
     let mut record = extend_table(model, key, table, known);
     record.declaration = describe_declared_parts(table).map(Box::new);
+    // The planner runs the code of login roles, but no request of a client.
+    record.access = Some(Box::new(model.describe_login_entries(key)));
     Arc::new(Collection {
-        id: choose_id(&name),
+        id,
         name,
         integer_ids: model.find_integer_id(table).is_some(),
         // A single-column primary key is the document ID. An empty name stands for `id`.
@@ -182,16 +186,19 @@ fn describe_declared_parts(table: &ModelTable) -> Option<SqlTableDeclaration> {
 
 /// Derives a collection's ID from a hash of its name. Numbering by position would shift IDs
 /// whenever a table is added, and a table whose ID changes must be compiled again.
-fn choose_id(collection: &str) -> u32 {
-    1 + hash_bytes(collection.bytes()) % ID_RANGE
+struct CollectionIds<'s> {
+    /// A catalog whose IDs are in use.
+    taken: Option<&'s SqlSchema>,
+    chosen: BTreeSet<u32>,
 }
 
-/// Resolves hash collisions by taking the next free ID.
-fn resolve_id_collisions(collections: &mut [Arc<Collection>]) {
-    let mut taken = BTreeSet::new();
-    for collection in collections {
-        while !taken.insert(collection.id) {
-            Arc::make_mut(collection).id += 1;
+impl CollectionIds<'_> {
+    /// Resolves hash collisions by taking the next free ID.
+    fn choose(&mut self, collection: &str) -> u32 {
+        let mut id = 1 + hash_bytes(collection.bytes()) % ID_RANGE;
+        while self.taken.is_some_and(|taken| taken.table(id).is_some()) || !self.chosen.insert(id) {
+            id += 1;
         }
+        id
     }
 }

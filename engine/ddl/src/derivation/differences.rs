@@ -13,7 +13,7 @@ use aerodb_sql::FullName;
 use super::ModelCompilation;
 use super::foreign_keys::describe_foreign_key;
 use super::names::{FILES_TABLE, NameHash};
-use crate::model::{DefinitionModel, ModelFunction, ModelTable};
+use crate::model::{DefinitionModel, ModelFunction, ModelTable, ObjectName};
 
 /// The tables that a change affects directly.
 pub(super) struct TableDifferences<'m> {
@@ -21,6 +21,10 @@ pub(super) struct TableDifferences<'m> {
     pub(super) stale: BTreeSet<&'m FullName>,
     /// The subset of `stale` whose change can also affect the policies of other tables.
     pub(super) changed: BTreeSet<&'m FullName>,
+    /// The sequences that have changed, or that a changed table uses or has used.
+    pub(super) sequences: BTreeSet<&'m FullName>,
+    /// The collections whose triggers have changed.
+    pub(super) triggered: BTreeSet<&'m String>,
     /// See [`is_local_change`].
     pub(super) is_local: bool,
 }
@@ -69,29 +73,27 @@ impl<'m> TableDifferences<'m> {
             let versions = before.sequences.get(*key).into_iter().chain(after.sequences.get(*key));
             stale.extend(versions.filter_map(|it| it.owner.as_ref()).map(|(table, _)| table));
         }
-        // Last, add the tables that use a changed primary key, sequence or trigger.
-        let mut changed_trigger_collections =
-            before.triggers.list_differences(&after.triggers, PartialEq::eq);
-        changed_trigger_collections
-            .retain(|name| list_triggers(before, name) != list_triggers(after, name));
-        if is_local && changed_trigger_collections.is_empty() {
-            return Some(Self { stale, changed, is_local });
-        }
-        for (key, table) in &after.tables {
-            // A foreign key column is stored in the form of the primary key that it references.
-            if table.foreign_keys.iter().any(|it| changed_primary_keys.contains(&it.table)) {
-                changed.insert(key);
-            }
-            let mut used = table.columns.iter().filter_map(|column| column.source.sequence());
-            if used.any(|sequence| sequences.contains(sequence))
-                || !changed_trigger_collections.is_empty()
-                    && changed_trigger_collections.contains(&table.name_collection(key))
+        // Then add the tables that use a changed primary key, sequence or trigger. A foreign key
+        // column is stored in the form of the primary key that it references.
+        let referencing = changed_primary_keys.iter().flat_map(|key| after.list_referencing(key));
+        changed.extend(referencing.map(|(key, _)| key));
+        let users = sequences.iter().flat_map(|key| after.list_sequence_users(key));
+        stale.extend(users.map(|(key, _)| key));
+        let mut triggered = before.triggers.list_differences(&after.triggers, PartialEq::eq);
+        triggered.retain(|name| list_triggers(before, name) != list_triggers(after, name));
+        stale.extend(triggered.iter().filter_map(|name| Some(after.find_stored_in(name)?.0)));
+        // Last, add the tables whose ownership has changed, which is part of their identities.
+        for object in before.identities.list_differences(&after.identities) {
+            if let ObjectName::Relation(key) = object
+                && after.tables.contains_key(key)
+                && (before.find_relation_owner(key) != after.find_relation_owner(key)
+                    || before.is_row_security_forced(key) != after.is_row_security_forced(key))
             {
                 stale.insert(key);
             }
         }
         stale.extend(&changed);
-        Some(Self { stale, changed, is_local })
+        Some(Self { stale, changed, sequences, triggered, is_local })
     }
 }
 
@@ -122,16 +124,17 @@ pub(crate) fn is_local_change(before: &DefinitionModel, after: &DefinitionModel)
 
 /// Whether two models with the same environment compile alike, apart from tables and sequences.
 pub(super) fn has_same_code(before: &DefinitionModel, after: &DefinitionModel) -> bool {
-    let mut native = after.native_collections.keys();
-    before.enums == after.enums
+    before.schemas == after.schemas
+        && before.grants == after.grants
+        && before.roles == after.roles
+        && before.enums == after.enums
         && before.domains == after.domains
         && before.composite_types == after.composite_types
         && before.views == after.views
         && before.functions == after.functions
         && before.service_triggers == after.service_triggers
-        && native.all(|name| list_triggers(before, name) == list_triggers(after, name))
         && before.describe_owner_roles() == after.describe_owner_roles()
-        && before.describe_login_access() == after.describe_login_access()
+        && before.describe_login_access(&[]) == after.describe_login_access(&[])
 }
 
 /// The names of the changed views, sequences, types and functions, which policies can use.
@@ -223,13 +226,10 @@ pub(crate) fn list_different_keys<'m, K: Ord, V: PartialEq>(
 /// every field, so that a new one cannot be forgotten here.
 fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bool {
     let DefinitionModel {
-        schemas,
         exposed_schemas,
         api_settings,
         database_settings,
         extensions,
-        roles,
-        grants,
         lenient_helpers,
         publication,
         statement_timeouts_ms,
@@ -240,6 +240,10 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         enums,
         domains,
         composite_types,
+        // `has_same_privileges` compares these.
+        schemas: _,
+        roles: _,
+        grants: _,
         // These are compared one by one.
         sequences: _,
         tables: _,
@@ -248,8 +252,8 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         functions: _,
         triggers: _,
         service_triggers: _,
-        // No derivation depends on these.
         identities: _,
+        index: _,
     } = before;
     let mut types = list_different_keys(enums, &after.enums);
     types.extend(list_different_keys(domains, &after.domains));
@@ -261,13 +265,11 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         || !types.iter().any(|key| before.has_type(key))
             && !used_types.any(|key| types.contains(key));
     has_only_new_types
-        && *schemas == after.schemas
+        && has_same_privileges(before, after)
         && *exposed_schemas == after.exposed_schemas
         && *api_settings == after.api_settings
         && *database_settings == after.database_settings
         && *extensions == after.extensions
-        && *roles == after.roles
-        && *grants == after.grants
         && *lenient_helpers == after.lenient_helpers
         && *publication == after.publication
         && *statement_timeouts_ms == after.statement_timeouts_ms
@@ -275,4 +277,24 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         && *native_collections == after.native_collections
         && *service_policies == after.service_policies
         && *event_triggers == after.event_triggers
+}
+
+/// Whether the models have the same roles, schemas and grants. A schema that only one of them has
+/// does not count, because no table that both have can depend on it.
+fn has_same_privileges(before: &DefinitionModel, after: &DefinitionModel) -> bool {
+    if before.schemas == after.schemas {
+        return before.roles == after.roles && before.grants == after.grants;
+    }
+    let different: Vec<_> = before.schemas.symmetric_difference(&after.schemas).collect();
+    let [old, new] = [before, after].map(|model| {
+        let mut roles = model.roles.clone();
+        let mut grants = model.grants.clone();
+        for schema in &different {
+            grants.forget_schema(schema);
+            roles.edit_all(|role| role.grants.forget_schema(schema));
+        }
+        (roles, grants)
+    });
+    // A restored table can have outlived its schema.
+    old == new && !different.iter().any(|it| before.has_table_in(it) && after.has_table_in(it))
 }

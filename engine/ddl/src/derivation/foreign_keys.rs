@@ -111,7 +111,7 @@ pub(super) fn list_referrers(model: &DefinitionModel, target: &FullName) -> Vec<
         let mut keys = table.foreign_keys.iter().filter(|key| key.table == *target);
         keys.any(|key| describe_foreign_key(model, table, key).is_some())
     };
-    let tables = model.tables.iter().filter(|(_, table)| is_recorded(table));
+    let tables = model.list_referencing(target).into_iter().filter(|(_, table)| is_recorded(table));
     tables.map(|(key, _)| model.name_collection(key)).collect()
 }
 

@@ -55,6 +55,10 @@ const POLICY_STEPS_MAX: usize = 1_000_000;
 pub(crate) struct CatalogDerivation {
     pub(crate) compilation: Arc<ModelCompilation>,
     pub(crate) tables: SharedMap<FullName, Arc<DerivedTable>>,
+    /// Pairs each name with the tables that have it among their inputs.
+    users: SharedMap<(NameHash, FullName), ()>,
+    /// The tables with a constraint that a generated trigger enforces.
+    pub(crate) constrained: SharedMap<FullName, ()>,
     /// The policies of `storage.objects`.
     pub(crate) files: Arc<TableTranslation>,
     /// The notes that concern no single table.
@@ -94,7 +98,7 @@ impl CatalogDerivation {
         let earlier = earlier.filter(|earlier| !earlier.has_reached_limit);
         let base = earlier.and_then(|it| Some((it, TableDifferences::find(&it.model, model)?)));
         let excess_references = match &base {
-            Some((_, differences)) if differences.is_local => BTreeMap::new(),
+            Some((_, differences)) if !may_exceed_references(model, differences) => BTreeMap::new(),
             _ => list_excess_references(model),
         };
         let user_roles = match &base {
@@ -107,6 +111,8 @@ impl CatalogDerivation {
             user_roles,
             compilation: compilation.clone(),
             tables: SharedMap::default(),
+            users: SharedMap::default(),
+            constrained: SharedMap::default(),
             graph: NameGraph::default(),
             files: Arc::default(),
             notes: Vec::new(),
@@ -138,8 +144,8 @@ impl CatalogDerivation {
 
     /// The table that `collection` stores.
     pub(crate) fn find_table(&self, collection: &str) -> Option<(&FullName, &TableTranslation)> {
-        let (key, table) = self.tables.iter().find(|(_, it)| it.collection.name == collection)?;
-        Some((key, &table.translation))
+        let (key, _) = self.model.find_stored_in(collection)?;
+        Some((key, &self.tables.get(key)?.translation))
     }
 
     /// Whether one derivation has reused the other's result for the table `key`.
@@ -165,6 +171,8 @@ impl CatalogDerivation {
     ) -> BTreeSet<&'m FullName> {
         let ModelCompilation { model, compiled, .. } = &*self.compilation;
         self.tables.clone_from(&earlier.tables);
+        self.users.clone_from(&earlier.users);
+        self.constrained.clone_from(&earlier.constrained);
         self.graph.clone_from(&earlier.graph);
         let mut changed = differences::list_changed_code(&earlier.compilation, &self.compilation);
         if !changed.is_empty() {
@@ -181,10 +189,24 @@ impl CatalogDerivation {
         // A change affects a table directly (`stale`), or through a name that it uses.
         let mut affected = differences.stale.clone();
         for name in &changed {
-            let users = earlier.tables.iter().filter(|(_, table)| table.inputs.contains(name));
-            affected.extend(users.map(|(key, _)| key));
+            let entries = earlier.users.iter_from(&(*name, FullName::default()));
+            affected.extend(entries.map_while(|((used, key), ())| (used == name).then_some(key)));
         }
         affected
+    }
+
+    /// Replaces or removes the result for the table `key`.
+    fn set_table(&mut self, key: &FullName, table: Option<DerivedTable>) {
+        let none = BTreeSet::new();
+        let old = self.tables.get(key).map_or(&none, |it| &it.inputs);
+        let new = table.as_ref().map_or(&none, |it| &it.inputs);
+        for name in old.symmetric_difference(new) {
+            self.users.set((*name, key.clone()), new.contains(name).then_some(()));
+        }
+        let is_constrained =
+            table.as_ref().is_some_and(|it| !it.translation.row_constraints.is_empty());
+        self.constrained.set(key.clone(), is_constrained.then_some(()));
+        self.tables.set(key.clone(), table.map(Arc::new));
     }
 
     /// Derives or removes the `affected` tables. `excess_references` has the notes to add to each
@@ -194,8 +216,8 @@ impl CatalogDerivation {
         affected: &BTreeSet<&FullName>,
         mut excess_references: BTreeMap<FullName, Vec<PlanNote>>,
     ) {
-        let ModelCompilation { model, compiled, collections } = &*self.compilation;
-        let graph = &self.graph;
+        let compilation = self.compilation.clone();
+        let ModelCompilation { model, compiled, collections } = &*compilation;
         let facts = DatabaseFacts {
             model,
             catalog: compiled.catalog(),
@@ -209,15 +231,14 @@ impl CatalogDerivation {
         };
         for &key in affected {
             let Some(collection) = collections.get(key).cloned() else {
-                self.tables.remove(key);
+                self.set_table(key, None);
                 continue;
             };
             let Some(layout) = facts.find_table(key) else { continue };
             let mut translation = translate_table(&facts, &layout);
             translation.notes.extend(excess_references.remove(key).unwrap_or_default());
-            let inputs = graph.list_inputs(&key.name, list_triggers(model, &collection.name));
-            self.tables
-                .insert(key.clone(), Arc::new(DerivedTable { collection, translation, inputs }));
+            let inputs = self.graph.list_table_inputs(key, list_triggers(model, &collection.name));
+            self.set_table(key, Some(DerivedTable { collection, translation, inputs }));
             // Each table gets a fresh budget. An exhausted one stays at 0, and is reported below.
             if facts.units_left.get() > 0 {
                 facts.units_left.set(POLICY_STEPS_MAX);
@@ -225,7 +246,7 @@ impl CatalogDerivation {
         }
         // The inputs are empty unless `share_unaffected` has reused the policies of files.
         if self.file_inputs.is_empty() {
-            self.file_inputs = graph.list_inputs(names::FILES_TABLE, &model.service_triggers);
+            self.file_inputs = self.graph.list_file_inputs(&model.service_triggers);
             self.files = Arc::new(translate_files(&facts));
         }
         if facts.units_left.get() == 0 {
@@ -244,6 +265,14 @@ fn names_same_roles(before: &DefinitionModel, after: &DefinitionModel) -> bool {
         list_user_roles(tables.flat_map(|(_, table)| &table.policies).chain(&model.file_policies))
     };
     list(before, after) == list(after, before)
+}
+
+/// Whether a change can have taken a table beyond `REFERRERS_MAX` references.
+fn may_exceed_references(model: &DefinitionModel, differences: &TableDifferences<'_>) -> bool {
+    let tables = differences.stale.iter().filter_map(|key| model.tables.get(*key));
+    let targets: BTreeSet<_> = tables.flat_map(|it| &it.foreign_keys).map(|it| &it.table).collect();
+    !differences.is_local
+        && targets.into_iter().any(|it| model.list_keys_to(it).len() > REFERRERS_MAX)
 }
 
 /// Returns a note for each foreign key whose target already has `REFERRERS_MAX` references. The

@@ -6,7 +6,7 @@
 //! so the names come from the syntax trees, without their schemas. A false match or a hash
 //! collision is harmless: it only repeats a translation.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use aerodb_engine::sql::{SqlSchema, StoredTrigger};
@@ -101,7 +101,7 @@ impl CodeNames {
 #[derive(Clone, Default)]
 struct NamedSql {
     /// The conditions of each table's policies and indexes.
-    conditions: BTreeMap<FullName, Vec<Arc<CodeNames>>>,
+    conditions: SharedMap<FullName, Vec<Arc<CodeNames>>>,
     /// The queries of views, the bodies of functions, the checks of domains, and file policies.
     code: Vec<Arc<CodeNames>>,
 }
@@ -121,18 +121,29 @@ impl NameGraph {
     /// removes them if the table was dropped.
     pub(super) fn update_table(&mut self, model: &DefinitionModel, key: &FullName) {
         let name = NameHash::of(&key.name);
+        let earlier = self.list_own_conditions(key);
+        let table = model.tables.get(key);
+        let policies = table.into_iter().flat_map(|table| list_conditions(&table.policies));
+        let indexes = table.into_iter().flat_map(|table| &table.indexes);
+        let sources = policies.chain(indexes.filter_map(|index| index.condition.as_deref()));
+        let conditions = sources.map(|source| {
+            let known = earlier.iter().find(|it| it.is_condition(source)).cloned();
+            known.unwrap_or_else(|| CodeNames::share(SqlCode::Condition(source.to_owned())))
+        });
+        let conditions: Vec<_> = conditions.collect();
+        if conditions.is_empty() && earlier.is_empty() {
+            return;
+        }
         let sql = self.edit(name);
-        let earlier = sql.conditions.remove(key).unwrap_or_default();
-        if let Some(table) = model.tables.get(key) {
-            let indexes = table.indexes.iter().filter_map(|index| index.condition.as_deref());
-            let conditions = list_conditions(&table.policies).chain(indexes).map(|source| {
-                let known = earlier.iter().find(|it| it.is_condition(source)).cloned();
-                known.unwrap_or_else(|| CodeNames::share(SqlCode::Condition(source.to_owned())))
-            });
-            sql.conditions.insert(key.clone(), conditions.collect());
-        } else if sql.conditions.is_empty() && sql.code.is_empty() {
+        sql.conditions.set(key.clone(), (!conditions.is_empty()).then_some(conditions));
+        if sql.conditions.is_empty() && sql.code.is_empty() {
             self.sources.remove(&name);
         }
+    }
+
+    fn list_own_conditions(&self, key: &FullName) -> &[Arc<CodeNames>] {
+        let sql = self.sources.get(&NameHash::of(&key.name));
+        sql.and_then(|sql| sql.conditions.get(key)).map_or(&[], Vec::as_slice)
     }
 
     /// Reloads from `model` the views, functions, domains and file policies that have the `changed`
@@ -171,15 +182,30 @@ impl NameGraph {
         }
     }
 
-    /// The names on which the translation of `table` can depend: its own, and all that its SQL uses
-    /// directly or indirectly.
-    pub(super) fn list_inputs(
+    /// The names on which the translation of the table `key` can depend: all that its SQL uses
+    /// directly or indirectly. That excludes its own name, which tables in other schemas can share.
+    pub(super) fn list_table_inputs(
         &self,
-        table: &str,
+        key: &FullName,
+        triggers: &[StoredTrigger],
+    ) -> BTreeSet<NameHash> {
+        let used = self.list_own_conditions(key).iter().flat_map(|code| code.list());
+        self.list_inputs(used.copied().collect(), triggers)
+    }
+
+    /// The same for the policies of `storage.objects`.
+    pub(super) fn list_file_inputs(&self, triggers: &[StoredTrigger]) -> BTreeSet<NameHash> {
+        self.list_inputs(vec![NameHash::of(FILES_TABLE)], triggers)
+    }
+
+    fn list_inputs(
+        &self,
+        mut used: Vec<NameHash>,
         triggers: &[StoredTrigger],
     ) -> BTreeSet<NameHash> {
         let mut inputs = BTreeSet::new();
-        self.follow(vec![NameHash::of(table), NameHash::KEYWORD], &mut inputs);
+        used.push(NameHash::KEYWORD);
+        self.follow(used, &mut inputs);
         // If a volatile function was reached, follow the table's triggers too, because that
         // function can read what they write.
         let mut reached = inputs.iter().filter_map(|name| self.sources.get(name));

@@ -37,7 +37,7 @@ pub(crate) struct TableTranslation {
     /// The constraints that a generated trigger enforces.
     pub(crate) row_constraints: Vec<String>,
     /// How PostgreSQL responds to the operations that no native policy allows.
-    pub(super) closed_access: Vec<SqlClosedAccess>,
+    pub(crate) closed_access: Vec<SqlClosedAccess>,
 }
 
 pub(super) fn translate_table(facts: &DatabaseFacts<'_>, table: &TableLayout) -> TableTranslation {

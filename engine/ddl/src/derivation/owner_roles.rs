@@ -219,7 +219,9 @@ pub(crate) fn check_owner_roles(
 
 /// Checks that the conditions compile. An earlier release may have accepted one that does not.
 fn bind_conditions(grant: &SqlOwnerGrant, compiled: &SqlSchema) -> SqlResult<()> {
-    let table = compiled.tables().find(|table| table.collection == grant.collection);
+    let table = compiled
+        .find_table(&grant.collection)
+        .or_else(|| compiled.list_service_views().find(|view| view.collection == grant.collection));
     for condition in [&grant.using, &grant.check].into_iter().filter(|it| !it.is_empty()) {
         RowCondition::bind(compiled.catalog(), table.map(|it| &*it.table), condition)?;
     }

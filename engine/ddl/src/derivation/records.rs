@@ -37,14 +37,13 @@ pub(crate) fn describe_native(model: &DefinitionModel, name: &str) -> Option<Sql
     })
 }
 
-/// The sequences that are not ID counters.
-pub(crate) fn list_sequences(model: &DefinitionModel) -> Vec<SqlSequence> {
-    let mut use_counts = BTreeMap::<&FullName, usize>::new();
-    for key in list_sequence_uses(model) {
-        *use_counts.entry(key).or_default() += 1;
-    }
-    let is_counter = |key: &FullName| can_count_ids(model, key) && use_counts.get(key) == Some(&1);
-    let sequences = model.sequences.iter().filter(|(key, _)| !is_counter(key));
+/// Those of the sequences `keys` that exist and are not ID counters.
+pub(super) fn list_sequences<'k>(
+    model: &DefinitionModel,
+    keys: impl Iterator<Item = &'k FullName>,
+) -> Vec<SqlSequence> {
+    let named = keys.filter(|key| !is_id_counter(model, key));
+    let sequences = named.filter_map(|key| model.sequences.get_key_value(key));
     let sequences = sequences.map(|(FullName { schema, name }, sequence)| SqlSequence {
         schema: schema.clone(),
         name: name.clone(),
@@ -100,7 +99,7 @@ pub(crate) fn describe_definitions(
         client_rules: Vec::new(),
         auth_grants: Vec::new(),
         owner_roles: model.describe_owner_roles(),
-        login_access: model.describe_login_access(),
+        login_access: model.describe_login_access(&[]),
         event_triggers: model.event_triggers.clone(),
         sequence_usage: Vec::new(),
         unavailable: Default::default(),
@@ -148,13 +147,11 @@ fn describe_composite_types(model: &DefinitionModel) -> Vec<SqlCompositeType> {
 /// Whether the collection's counter of document IDs replaces the sequence. This is the case for an
 /// ordinary `id serial PRIMARY KEY` whose sequence no other column uses.
 pub(crate) fn is_id_counter(model: &DefinitionModel, key: &FullName) -> bool {
-    can_count_ids(model, key) && list_sequence_uses(model).filter(|used| *used == key).count() == 1
-}
-
-/// The sequence of each column that has one.
-fn list_sequence_uses(model: &DefinitionModel) -> impl Iterator<Item = &FullName> {
-    let columns = model.tables.values().flat_map(|table| &table.columns);
-    columns.filter_map(|column| column.source.sequence())
+    let count_uses = || {
+        let columns = model.list_sequence_users(key).into_iter().flat_map(|(_, it)| &it.columns);
+        columns.filter(|column| column.source.sequence() == Some(key)).count()
+    };
+    can_count_ids(model, key) && count_uses() == 1
 }
 
 /// Whether the sequence has default options and fills the integer primary key that owns it.
@@ -230,6 +227,7 @@ pub(super) fn extend_table(
         declaration: table.columns.is_empty().then(|| Box::new(encode_table(model, key, table))),
         identities: Vec::new(),
         translation: None,
+        access: None,
     }
 }
 

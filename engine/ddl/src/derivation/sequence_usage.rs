@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_proto::SqlSequenceUsage;
+use aerodb_proto::{SqlDefinitions, SqlSequenceUsage};
 use aerodb_sql::{BACKEND_ROLE, FullName};
 
 use super::records::is_id_counter;
 use crate::model::grants::GrantObject;
-use crate::model::{DefinitionModel, ValueSource};
+use crate::model::{DefinitionModel, ModelSequence, ValueSource};
+
+type SequenceEntry<'m> = (&'m FullName, &'m ModelSequence);
 
 /// `nextval` needs any one of these privileges.
 const NEXT_VALUE: &[&str] = &["update", "usage"];
@@ -20,10 +22,41 @@ const FUNCTIONS: [(&str, &[&str]); 4] = [
 ];
 
 impl DefinitionModel {
+    /// The sequences without an owner and those of `tables`, ordered by name.
+    pub(super) fn list_shared_sequences(&self, tables: &[&FullName]) -> Vec<SequenceEntry<'_>> {
+        let owners = tables.iter().copied().map(Some).chain([None]);
+        let mut sequences: Vec<_> = owners.flat_map(|it| self.list_owned_sequences(it)).collect();
+        sequences.sort_by_key(|(key, _)| *key);
+        sequences
+    }
+
+    /// The allowed roles for the sequences that `record` defines, and for the ID counters of
+    /// `tables`. A sequence without these entries is open, so they must last as long as it does,
+    /// even if the native API drops the table that owns it.
+    pub(crate) fn describe_shared_usage(
+        &self,
+        record: &SqlDefinitions,
+        tables: &[&FullName],
+    ) -> Vec<SqlSequenceUsage> {
+        let named = record.sequences.iter().map(|it| FullName::new(&it.schema, &it.name));
+        let mut sequences = self.list_shared_sequences(tables);
+        sequences.extend(named.filter_map(|key| self.sequences.get_key_value(&key)));
+        sequences.sort_by_key(|(key, _)| *key);
+        sequences.dedup_by_key(|(key, _)| *key);
+        self.describe_sequence_usage(&sequences)
+    }
+
+    /// The allowed roles for the ID counter of `table`, if it has one.
+    pub(super) fn describe_counter_usage(&self, table: &FullName) -> Vec<SqlSequenceUsage> {
+        let mut sequences = self.list_owned_sequences(Some(table));
+        sequences.retain(|(key, _)| is_id_counter(self, key));
+        self.describe_sequence_usage(&sequences)
+    }
+
     /// Returns the allowed roles for each sequence and each function that needs a privilege.
-    pub(crate) fn describe_sequence_usage(&self) -> Vec<SqlSequenceUsage> {
+    fn describe_sequence_usage(&self, sequences: &[SequenceEntry<'_>]) -> Vec<SqlSequenceUsage> {
         let mut records = Vec::new();
-        for (key, sequence) in &self.sequences {
+        for &(key, sequence) in sequences {
             let grants = &sequence.grants;
             let owner = sequence.owner.as_ref();
             let owning_column =
@@ -64,9 +97,12 @@ impl DefinitionModel {
     }
 
     /// Like [`Self::describe_sequence_usage`], but for login roles.
-    pub(super) fn describe_login_sequences(&self) -> Vec<SqlSequenceUsage> {
+    pub(super) fn describe_login_sequences(
+        &self,
+        sequences: &[SequenceEntry<'_>],
+    ) -> Vec<SqlSequenceUsage> {
         let mut records = Vec::new();
-        for (key, sequence) in &self.sequences {
+        for &(key, sequence) in sequences {
             let identity_table = sequence.owner.as_ref().and_then(|(table, column)| {
                 let table = self.tables.get(table)?;
                 matches!(table.find_column(column)?.source, ValueSource::Identity { .. })

@@ -33,13 +33,15 @@ impl<'m> RecordEncoder<'m> {
     ) -> Self {
         let shared = model.list_shared_objects(catalog);
         let mut objects = shared.clone();
-        let keys: Vec<_> = tables.collect();
-        let groups = model.group_table_objects(keys.iter().copied());
+        let mut groups = BTreeMap::new();
         // The order decides which of two objects gets an OID to which both hash.
-        objects.extend(keys.iter().flat_map(|key| groups[key].iter().cloned()));
+        for key in tables {
+            let group = model.list_table_objects(key);
+            objects.extend_from_slice(&group);
+            groups.insert(key.clone(), group);
+        }
         let identities = model.identify_objects(objects, catalog);
-        let tables = groups.into_iter().map(|(key, objects)| (key.clone(), objects)).collect();
-        Self { model, catalog, identities, shared, tables }
+        Self { model, catalog, identities, shared, tables: groups }
     }
 
     /// `key` must be one of the tables that [`Self::new`] was given.

@@ -22,14 +22,11 @@ impl MigrationPlanner<'_, '_> {
     ) -> SqlResult<Vec<PlacedStatement>> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
         let mut statements = Vec::new();
-        for key in stored.model.tables.keys() {
-            let collection = stored.model.name_collection(key);
-            if !self.inputs.populated.contains(&collection) {
-                continue;
-            }
-            let change = plan.collections.iter().find(|change| change.name == collection);
-            let Some(new) = change.and_then(|change| change.table.as_ref()) else { continue };
-            let Some(old) = stored.find_record(&collection) else { continue };
+        for change in plan.collections.iter().filter(|it| self.inputs.populated.contains(&it.name))
+        {
+            let Some((key, _)) = stored.model.find_stored_in(&change.name) else { continue };
+            let Some(new) = &change.table else { continue };
+            let Some(old) = stored.find_record(&change.name) else { continue };
             // A change of the primary key copies the rows, which converts their values.
             if old.primary_key != new.primary_key {
                 continue;

@@ -41,8 +41,7 @@ impl LockStatement {
 
 /// The tables that store the rows of a table, partition or view.
 fn list_base_tables(derivation: &CatalogDerivation, key: &FullName) -> BTreeSet<FullName> {
-    let mut tables = derivation.model.tables.iter();
-    if let Some((parent, _)) = tables.find(|(_, table)| table.has_partition(key)) {
+    if let Some((parent, _)) = derivation.model.find_partitioned(key) {
         return BTreeSet::from([parent.clone()]);
     }
     let catalog = derivation.compiled.catalog();

@@ -9,6 +9,7 @@
 
 mod actions;
 mod check;
+mod collection_set;
 mod copies;
 mod data;
 mod dumps;
@@ -59,6 +60,7 @@ use crate::planning::{
 };
 use crate::syntax::cursor::{START, StatementCursor, refuse};
 use crate::syntax::tokens::tokenize;
+pub use collection_set::CollectionSet;
 use dumps::{ReplicaSections, SkippedStatement};
 use forecast::SessionForecast;
 use pending::PendingDefinitions;
@@ -235,10 +237,10 @@ pub struct MigrationSteps {
 #[derive(Clone, Default)]
 pub struct MigrationInputs {
     /// The collections that may have rows.
-    pub populated: BTreeSet<String>,
+    pub populated: CollectionSet,
     /// Those of `populated` that may also be empty. A change that needs one of them empty is
     /// planned, and fails when it runs if there are rows.
-    pub uncertain: BTreeSet<String>,
+    pub uncertain: CollectionSet,
     /// The time, randomness and buckets.
     pub blocks: BlockContext,
     /// The steps only ever run as one transaction.
@@ -251,13 +253,9 @@ impl MigrationInputs {
     /// Marks all tables of `catalog` as possibly empty and possibly not, as after a write that can
     /// fill or empty any of them through functions and triggers.
     pub fn assume_any_rows(&mut self, catalog: &StoredCatalog) {
-        for collection in &catalog.collections {
-            let name = &collection.name;
-            if !self.uncertain.contains(name) || !self.populated.contains(name) {
-                self.populated.insert(name.clone());
-                self.uncertain.insert(name.clone());
-            }
-        }
+        let collections = catalog.collections.clone();
+        self.populated = CollectionSet::matching(move |name| collections.get(name).is_some());
+        self.uncertain = self.populated.clone();
     }
 }
 
@@ -538,7 +536,9 @@ impl MigrationPlanner<'_, '_> {
         for names in [populated, uncertain] {
             let renamed = plan.collections.iter().filter(|it| it.renamed_from.is_some());
             let moved: Vec<_> = renamed.filter(|it| names.remove(it.stored_name())).collect();
-            names.extend(moved.into_iter().map(|it| it.name.clone()));
+            for change in moved {
+                names.insert(change.name.clone());
+            }
         }
         let mut changes = plan.collections.iter();
         self.awaits_builds =
@@ -584,9 +584,11 @@ impl MigrationPlanner<'_, '_> {
         cursor.take_until(&["on"]);
         cursor.eat_any(&["on only", "on"]);
         let Ok(key) = cursor.read_key() else { return false };
-        let mut populated =
-            self.catalog.collections.iter().filter(|it| self.inputs.populated.contains(&it.name));
-        populated.any(|it| it.find_table_key().as_ref() == Some(&key))
+        let Ok(stored) = StoredState::load(self.catalog) else { return true };
+        stored
+            .tables
+            .get(&key)
+            .is_some_and(|it| self.inputs.populated.contains(&it.collection.name))
     }
 
     /// Plans consecutive definitions as one step if no rows must be rewritten. Otherwise, collects

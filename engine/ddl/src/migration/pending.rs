@@ -4,9 +4,10 @@
 //! quadratic time. So each statement is applied once to a draft of the schema, and comparing the
 //! draft's tables with the stored ones rules out most rewrites without translating any policy.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use super::PlacedStatement;
+use super::{CollectionSet, PlacedStatement};
 use crate::commands::reader::DefinitionReader;
 use crate::derivation::ModelCompilation;
 use crate::model::ModelTable;
@@ -33,22 +34,23 @@ impl PendingDefinitions {
     pub(super) fn may_need_rewrite(
         &mut self,
         catalog: &StoredCatalog,
-        populated: &BTreeSet<String>,
+        populated: &CollectionSet,
     ) -> bool {
         let Ok(old) = StoredState::load(catalog) else { return true };
         let start = || SchemaDraft { reader: old.start_reader(), applied_count: 0 };
         let SchemaDraft { mut reader, applied_count } = self.draft.take().unwrap_or_else(start);
-        let previous_tables = reader.model.tables.clone();
+        let previous = reader.model.clone();
         for (index, (text, _)) in self.statements.iter().enumerate().skip(applied_count) {
             reader.origin = Some(index);
             if reader.apply(text).is_err() {
                 return true;
             }
         }
-        let has_new_keys = reader.model.tables.iter().any(|(key, table)| {
-            previous_tables.get(key).is_some_and(|previous| may_change_keys(previous, table))
-                && populated.contains(&table.name_collection(key))
-        });
+        let has_new_keys =
+            reader.model.list_edited_tables(&previous).into_iter().any(|(key, table)| {
+                previous.tables.get(key).is_some_and(|previous| may_change_keys(previous, table))
+                    && populated.contains(&table.name_collection(key))
+            });
         let may_rewrite = has_new_keys || may_change_rows(&old, &mut reader, populated);
         self.draft = Some(SchemaDraft { reader, applied_count: self.statements.len() });
         may_rewrite
@@ -71,10 +73,14 @@ fn may_change_keys(before: &ModelTable, after: &ModelTable) -> bool {
 fn may_change_rows(
     old: &StoredState<'_>,
     reader: &mut DefinitionReader,
-    populated: &BTreeSet<String>,
+    populated: &CollectionSet,
 ) -> bool {
     let has_renames = !reader.renamed_collections.is_empty()
-        || reader.model.tables.values().any(|table| table.stored_key.is_some());
+        || reader
+            .model
+            .list_edited_tables(&old.model)
+            .iter()
+            .any(|(_, it)| it.stored_key.is_some());
     if has_renames {
         return true;
     }
@@ -89,10 +95,13 @@ fn may_change_rows(
         unverified: &BTreeMap::new(),
         is_incremental: true,
     };
-    for ((key, table), collection) in model.tables.iter().zip(collections.values()) {
+    for key in collections.list_differences(&old.collections, Arc::ptr_eq) {
+        let Some((table, collection)) = model.tables.get(key).zip(collections.get(key)) else {
+            continue;
+        };
         let Some(stored) = old.tables.get(key) else { continue };
         let Some(record) = collection.sql_table.as_deref() else { continue };
-        if old.shares_collection(&compilation, key) || !populated.contains(&collection.name) {
+        if !populated.contains(&collection.name) {
             continue;
         }
         // The stored translation stands in for the new one, so it cannot show these changes.
@@ -123,7 +132,7 @@ mod tests {
         let schema = "create table books (id int primary key, title text unique, tags text[])";
         let plan = plan_statements(&empty, &classify_script(schema).unwrap()).unwrap();
         let catalog = apply_plan(&empty, &plan);
-        let populated = BTreeSet::from(["books".to_owned()]);
+        let populated = CollectionSet::matching(|name| name == "books");
         let harmless = [
             "alter table books add pages int not null default 1",
             "alter table books add check (pages > 0)",

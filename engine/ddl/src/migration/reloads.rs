@@ -4,10 +4,11 @@
 //! inserted again, or the books are deleted or updated. These statements and those between them are
 //! a *reload*. Unlike in PostgreSQL, a transaction cannot end in the middle of one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use aerodb_sql::FullName;
 
+use super::CollectionSet;
 use crate::commands::script::ScriptStatement;
 use crate::model::DefinitionModel;
 use crate::syntax::cursor::StatementCursor;
@@ -53,7 +54,7 @@ impl ReloadFinder {
         &self,
         index: usize,
         model: &DefinitionModel,
-        populated: &BTreeSet<String>,
+        populated: &CollectionSet,
     ) -> Option<usize> {
         let parent = self.deletions.get(&index)?;
         let mut end: Option<&usize> = None;

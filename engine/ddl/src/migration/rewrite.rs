@@ -71,8 +71,7 @@ pub(super) struct TableState {
 
 impl TableState {
     pub(super) fn find(model: &DefinitionModel, collection: &str) -> Option<Self> {
-        let (key, table) =
-            model.tables.iter().find(|(it, _)| model.name_collection(it) == collection)?;
+        let (key, table) = model.find_stored_in(collection)?;
         let record = describe_table(model, key, table);
         let composites = table.columns.iter().filter(|it| model.is_composite(&it.column_type));
         let composites = composites.map(|it| it.name.clone()).collect();

@@ -194,7 +194,7 @@ impl MigrationPlanner<'_, '_> {
         parent: &FullName,
     ) -> SqlResult<()> {
         self.catalog.author.require_owner(model, parent)?;
-        if model.tables.values().flat_map(|it| &it.foreign_keys).any(|it| it.table == *parent) {
+        if !model.list_referencing(parent).is_empty() {
             return Err(refuse("truncating a partition of a referenced table", ALTERNATIVE));
         }
         let collection = model.name_collection(parent);
@@ -222,8 +222,8 @@ impl MigrationPlanner<'_, '_> {
             return Ok(table);
         }
         let FullName { schema, .. } = key;
-        let exists = model.views.contains_key(key)
-            || self.catalog.collections.iter().any(|found| found.name == collection);
+        let exists =
+            model.views.contains_key(key) || self.catalog.collections.get(&collection).is_some();
         if schema == "public" && !exists {
             return Err(report_missing_relation(key));
         }

@@ -198,15 +198,13 @@ impl CatalogIdentities {
         records.map(|record| &record.name).collect()
     }
 
-    /// Whether `other` has the same objects, with the same values of the annotation `kind`.
-    pub(crate) fn has_same_annotations(&self, other: &Self, kind: AnnotationKind) -> bool {
-        let different = self.records.list_differences(&other.records, |left, right| {
-            Arc::ptr_eq(left, right)
-                || (left.name == right.name
-                    && left.identity.find_own_annotation(kind)
-                        == right.identity.find_own_annotation(kind))
+    /// The names of the objects whose records differ in `other`, or that only one of the two has.
+    pub(crate) fn list_differences<'i>(&'i self, other: &'i Self) -> BTreeSet<&'i ObjectName> {
+        let ids = self.records.list_differences(&other.records, |left, right| {
+            Arc::ptr_eq(left, right) || left == right
         });
-        different.is_empty()
+        let records = ids.into_iter().flat_map(|id| [self.records.get(id), other.records.get(id)]);
+        records.flatten().map(|record| &record.name).collect()
     }
 
     /// All objects except the relations in the app's schemas. Those can be many, so each schema's

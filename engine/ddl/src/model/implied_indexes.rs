@@ -59,8 +59,7 @@ impl DefinitionModel {
 
     /// Returns the renamed copy that `partition` has of each index of its table.
     pub(crate) fn list_inherited_indexes(&self, partition: &FullName) -> Vec<ModelIndex> {
-        let parent = self.tables.iter().find(|(_, table)| table.has_partition(partition));
-        let Some((key, table)) = parent else { return Vec::new() };
+        let Some((key, table)) = self.find_partitioned(partition) else { return Vec::new() };
         let object = ObjectName::Relation(key.clone());
         // The partition's own indexes are listed only to reserve their names.
         let mut indexes = self.list_inert_indexes(partition);

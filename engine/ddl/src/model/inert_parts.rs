@@ -201,11 +201,15 @@ impl DefinitionModel {
 
     /// The partition that has the inert index `key`, and that part of it.
     pub(crate) fn find_inert_index(&self, key: &FullName) -> Option<(FullName, ObjectPart)> {
-        if self.tables.values().all(|table| table.partitioning.is_none()) {
-            return None;
-        }
         let part = ObjectPart::new(PartKind::Index, &key.name);
-        let partition = self.list_holders(&part).into_iter().find(|it| it.schema == key.schema)?;
+        let partition = self.list_all_partitions().into_iter().find(|partition| {
+            let object = ObjectName::Relation(partition.clone());
+            partition.schema == key.schema
+                && self
+                    .identities
+                    .find_annotation(&object, &part, AnnotationKind::Properties)
+                    .is_some()
+        })?;
         Some((partition, part))
     }
 

@@ -8,8 +8,7 @@ use super::DefinitionModel;
 impl DefinitionModel {
     /// The `creation_order` of the next foreign key.
     pub(crate) fn rank_new_foreign_key(&self) -> u32 {
-        let keys = self.tables.values().flat_map(|table| &table.foreign_keys);
-        keys.map(|key| key.creation_order).max().unwrap_or(0).saturating_add(1)
+        self.find_latest_key_order().unwrap_or(0).saturating_add(1)
     }
 
     /// Copies each key's `creation_order` from `stored`, or sets it to 0 (unknown). This is for a

@@ -21,6 +21,7 @@ pub(crate) mod grants;
 mod identities;
 mod implied_grants;
 pub(crate) mod implied_indexes;
+mod index;
 mod index_names;
 pub(crate) mod inert_parts;
 pub(crate) mod inert_publications;
@@ -53,6 +54,7 @@ pub(crate) use identities::{
     AnnotationKind, CatalogIdentities, ObjectIdentity, ObjectName, ObjectPart, PartIdentity,
     PartKind,
 };
+pub(crate) use index::{NameIndex, list_keys};
 pub(crate) use views::ModelView;
 
 use grants::GrantSet;
@@ -114,6 +116,7 @@ pub(crate) struct DefinitionModel {
     pub(crate) identities: CatalogIdentities,
     /// Sorted by name, which is the firing order.
     pub(crate) event_triggers: Vec<SqlEventTrigger>,
+    pub(crate) index: NameIndex,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -292,6 +295,12 @@ impl DefinitionModel {
         keys.into_iter().filter_map(|key| self.tables.get_key_value(key)).collect()
     }
 
+    /// Whether a table is in `schema`.
+    pub(crate) fn has_table_in(&self, schema: &str) -> bool {
+        let mut tables = self.tables.iter_from(&FullName::new(schema, ""));
+        tables.next().is_some_and(|(key, _)| key.schema == schema)
+    }
+
     /// The collection of a table.
     pub(crate) fn name_collection(&self, key: &FullName) -> String {
         self.tables.get(key).map_or_else(|| imply_collection(key), |it| it.name_collection(key))
@@ -299,8 +308,7 @@ impl DefinitionModel {
 
     /// Whether a table or a native collection has this collection name.
     pub(crate) fn has_collection(&self, name: &str) -> bool {
-        self.native_collections.contains_key(name)
-            || self.tables.iter().any(|(key, table)| table.name_collection(key) == name)
+        self.native_collections.contains_key(name) || self.find_stored_in(name).is_some()
     }
 
     /// A collection name for the new table `key`, if the one that its name implies is taken.
@@ -319,11 +327,8 @@ impl DefinitionModel {
             || self.views.contains_key(key)
             || self.sequences.contains_key(key)
             || self.is_native(key)
-            || self.tables.values().any(|table| table.has_partition(key))
-            || self
-                .tables
-                .iter()
-                .any(|(table, it)| table.schema == key.schema && it.has_index(&key.name))
+            || self.find_partitioned(key).is_some()
+            || self.find_indexed_table(key).is_some()
             || self.find_inert_index(key).is_some()
     }
 

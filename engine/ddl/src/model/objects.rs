@@ -3,15 +3,13 @@
 //!
 //! Functions and triggers come from the compiled catalog, because the model has only their source.
 
-use std::collections::BTreeMap;
-
 use aerodb_sql::{FullName, SqlCatalog};
 
 use super::extensions::DEFAULT_EXTENSIONS;
 use super::identities::{AnnotationKind, CatalogIdentities, ObjectName, ObjectPart, PartKind};
 use super::publications::PUBLICATION;
 use super::table_parts::PolicyStatement;
-use super::{DefinitionModel, is_key};
+use super::{DefinitionModel, ModelTable, is_key};
 
 /// Supabase's tables on which an app can define triggers.
 const TRIGGER_TABLES: [(&str, &str); 5] = [
@@ -26,12 +24,12 @@ impl DefinitionModel {
     /// The identities of all objects, including those that the current statements have created.
     pub(crate) fn list_identities(&self, catalog: &SqlCatalog) -> CatalogIdentities {
         let mut objects = self.list_shared_objects(catalog);
-        objects.extend(self.group_table_objects(self.tables.keys()).into_values().flatten());
+        objects.extend(self.tables.keys().flat_map(|key| self.list_table_objects(key)));
         objects.extend(self.list_native_objects());
         self.identify_objects(objects, catalog)
     }
 
-    fn list_native_objects(&self) -> Vec<ObjectName> {
+    pub(super) fn list_native_objects(&self) -> Vec<ObjectName> {
         let names = self.native_collections.keys();
         names.map(|name| ObjectName::Relation(FullName::new("public", name.clone()))).collect()
     }
@@ -51,29 +49,10 @@ impl DefinitionModel {
 
     /// A table, with its partitions and the sequences that it owns.
     pub(crate) fn list_table_objects(&self, key: &FullName) -> Vec<ObjectName> {
-        self.group_table_objects([key].into_iter()).into_values().flatten().collect()
-    }
-
-    /// [`Self::list_table_objects`] for each of `tables`, with one search of the sequences.
-    pub(crate) fn group_table_objects<'k>(
-        &self,
-        tables: impl Iterator<Item = &'k FullName>,
-    ) -> BTreeMap<&'k FullName, Vec<ObjectName>> {
-        let mut groups = BTreeMap::new();
-        for key in tables {
-            let partitioning = self.tables.get(key).and_then(|table| table.partitioning.as_ref());
-            let mut keys = vec![key.clone()];
-            keys.extend(partitioning.into_iter().flat_map(|it| it.bounds.keys().cloned()));
-            groups.insert(key, keys.into_iter().map(ObjectName::Relation).collect::<Vec<_>>());
-        }
-        for (name, sequence) in &self.sequences {
-            if let Some((table, _)) = &sequence.owner
-                && let Some(objects) = groups.get_mut(table)
-            {
-                objects.push(ObjectName::Relation(name.clone()));
-            }
-        }
-        groups
+        let partitions = self.tables.get(key).into_iter().flat_map(ModelTable::list_partitions);
+        let sequences = self.list_owned_sequences(Some(key)).into_iter().map(|(name, _)| name);
+        let keys = [key].into_iter().chain(partitions).chain(sequences);
+        keys.cloned().map(ObjectName::Relation).collect()
     }
 
     /// The objects that belong to no collection. One of Supabase's tables is among them if the app
@@ -103,7 +82,7 @@ impl DefinitionModel {
         objects.extend(self.roles.names().cloned().map(ObjectName::Role));
         let types = self.enums.keys().chain(self.domains.keys()).chain(self.composite_types.keys());
         objects.extend(types.cloned().map(ObjectName::Type));
-        let sequences = self.sequences.iter().filter(|(_, sequence)| sequence.owner.is_none());
+        let sequences = self.list_owned_sequences(None).into_iter();
         let relations = sequences.map(|(key, _)| key).chain(self.views.keys());
         objects.extend(relations.cloned().map(ObjectName::Relation));
         objects
@@ -241,9 +220,7 @@ impl DefinitionModel {
     /// partition has those of its parent, Supabase's tables have built-in ones, and a schemaless
     /// table has those of its collection.
     pub(crate) fn has_implied_parts(&self, key: &FullName) -> bool {
-        self.is_service_relation(key)
-            || self.is_native(key)
-            || self.tables.values().any(|table| table.has_partition(key))
+        self.is_service_relation(key) || self.is_native(key) || self.find_partitioned(key).is_some()
     }
 
     /// The implied parts of a relation that have comments. The others need no identities.

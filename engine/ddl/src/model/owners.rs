@@ -1,6 +1,8 @@
 //! The custom roles that own schemas, relations and types. Everything else belongs to `postgres`,
 //! except functions, whose records name their owner.
 
+use std::collections::BTreeMap;
+
 use aerodb_sql::FullName;
 
 use super::roles::RoleSet;
@@ -31,6 +33,25 @@ impl DefinitionModel {
         existing.filter_map(|object| Some((object, self.find_owner(object)?))).collect()
     }
 
+    /// Like [`Self::list_owners`], without the tables and the sequences that they own.
+    pub(crate) fn list_shared_owners(&self) -> BTreeMap<ObjectName, &str> {
+        if self.roles.names().next().is_none() {
+            return BTreeMap::new();
+        }
+        let sequences = self.list_owned_sequences(None).into_iter().map(|(key, _)| key);
+        let relations =
+            sequences.chain(self.views.keys()).cloned().chain(self.list_all_partitions());
+        let mut objects: Vec<_> = self.identities.list_global().into_iter().cloned().collect();
+        objects
+            .retain(|it| !matches!(it, ObjectName::Relation(key) if self.tables.contains_key(key)));
+        objects.extend(relations.map(ObjectName::Relation).chain(self.list_native_objects()));
+        let owned = objects.into_iter().filter_map(|object| {
+            let owner = self.identities.list_values(&object, AnnotationKind::Owner).first()?;
+            self.has_object(&object, None).then_some((object, owner.as_str()))
+        });
+        owned.collect()
+    }
+
     /// Whether the role `name` is *confined*: its code must never run with more rights than the
     /// role has. That is so if a login has run DDL with its privileges, or if it has `LOGIN` and
     /// either a password or a schema, relation or type of its own.
@@ -40,7 +61,10 @@ impl DefinitionModel {
     /// password, because dumps omit passwords.
     pub(crate) fn is_confined(&self, name: &str) -> bool {
         let role = self.roles.get(name);
-        let is_owner = || self.list_owners().iter().any(|(_, owner)| *owner == name);
+        let is_owner = || {
+            self.list_shared_owners().values().any(|owner| *owner == name)
+                || self.tables.keys().any(|key| self.find_relation_owner(key) == Some(name))
+        };
         role.has_login_code || (role.can_log_in && (role.password.is_some() || is_owner()))
     }
 

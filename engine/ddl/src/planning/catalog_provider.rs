@@ -1,15 +1,16 @@
 //! Provides `pg_catalog` and `information_schema` to the engine and the interpreter. This crate
 //! depends on both of them, so they reach it through traits that are registered at startup.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use aerodb_engine::sql::{CatalogProvider, CatalogSources, install_catalog_provider};
 use aerodb_proto::SqlOwnerRole;
 use aerodb_sql::catalog::system::{SystemFunction, SystemLibrary};
 use aerodb_sql::{SqlResult, SqlTable, SystemCatalog};
 
-use super::load::load_stored;
-use super::{StoredCatalog, StoredCollection, run_guarded};
+use super::loaded_model::{AccessRules, LoadedModel};
+use super::stored_collections::CollectionConverter;
+use super::{StoredCatalog, run_guarded};
 use crate::model::DefinitionModel;
 use crate::syntax::cursor::refuse;
 use crate::system_catalog::declarations::{PG_CATALOG, SETTINGS, find_declaration};
@@ -58,19 +59,22 @@ impl CatalogProvider for DefinitionProvider {
     }
 }
 
+/// What the last call of [`load_model`] has converted and loaded.
+#[derive(Default)]
+struct LatestModel {
+    converter: CollectionConverter,
+    loaded: Option<LoadedModel>,
+}
+
 fn load_model(sources: &CatalogSources<'_>) -> SqlResult<DefinitionModel> {
-    let collections = sources.collections.iter().map(|collection| {
-        StoredCollection {
-            name: collection.name.clone(),
-            table: collection.sql_table.as_deref().cloned(),
-            has_integer_ids: collection.integer_ids,
-        }
-        .into()
-    });
+    static LATEST: LazyLock<Mutex<LatestModel>> = LazyLock::new(Mutex::default);
+    let mut latest = LATEST.lock().unwrap_or_else(PoisonError::into_inner);
     let stored = StoredCatalog {
         definitions: sources.definitions.clone().into(),
-        collections: collections.collect(),
+        collections: latest.converter.convert(sources.collections),
         ..StoredCatalog::default()
     };
-    run_guarded(|| load_stored(&stored)).map_err(|failure| failure.error)
+    let earlier = latest.loaded.as_ref();
+    let loaded = run_guarded(|| LoadedModel::new(&stored, AccessRules::Stored, earlier));
+    Ok(latest.loaded.insert(loaded.map_err(|failure| failure.error)?).model.clone())
 }

@@ -34,11 +34,8 @@ use crate::model::table_parts::ConstraintTiming;
 use crate::model::{DefinitionModel, ModelTable, StatementOrigin, describe_key};
 use crate::rendering::settings::CONVERTED_MARK;
 use crate::rendering::{quote_key, render_definitions, render_table};
-use crate::syntax::cursor::{advise, exceed, refuse};
+use crate::syntax::cursor::{advise, refuse};
 use crate::translation::references::order_collections;
-
-/// The maximum total size of the rendered definitions, excluding functions and triggers.
-const SOURCES_BYTES_MAX: usize = 4 << 20;
 
 /// The wanted definitions.
 struct WantedState {
@@ -118,7 +115,9 @@ pub(crate) fn plan_changes(
     }
     // Collections that SQL did not create, of which only the triggers can change.
     let unchanged = |name: &str| CollectionChange { name: name.to_owned(), ..Default::default() };
-    for name in reader.model.native_collections.keys() {
+    let triggered = reader.model.triggers.list_differences(&old.model.triggers, PartialEq::eq);
+    for name in triggered.into_iter().filter(|it| reader.model.native_collections.contains_key(*it))
+    {
         let table = describe_native(&reader.model, name);
         if table != describe_native(&old.model, name) {
             collections.push(CollectionChange { table, ..unchanged(name) });
@@ -141,8 +140,8 @@ pub(crate) fn plan_changes(
     for change in collections.iter_mut().filter(|it| it.before.is_some()) {
         let name = change.stored_name();
         if reader.renamed_collections.iter().any(|it| it == name) && !is_kept(name) {
-            let mut partitions = reader.model.tables.values().flat_map(ModelTable::list_partitions);
-            if partitions.any(|key| old.model.name_collection(key) == name) {
+            let mut partitions = reader.model.list_all_partitions().into_iter();
+            if partitions.any(|key| old.model.name_collection(&key) == name) {
                 change.requires_empty =
                     Some(format!("table {name} must be empty to be attached; load it afterwards"));
                 continue;
@@ -166,12 +165,9 @@ pub(crate) fn plan_changes(
     };
     let must_store =
         !recreated_sequences.is_empty() || (collections.is_empty() && !sequence_moves.is_empty());
-    let definitions = if !must_store && old.keeps_shared_record(&derivation, &wanted.definitions) {
-        None
-    } else {
-        let definitions = derivation.add_table_entries(wanted.definitions);
-        (must_store || definitions != *old.stored.definitions).then_some(definitions)
-    };
+    let listed = list_unconverted(old, &wanted);
+    let definitions = derivation.add_entries(wanted.definitions, &Vec::from_iter(&listed));
+    let definitions = (must_store || definitions != *old.stored.definitions).then_some(definitions);
     old.keep_planned(derivation.clone());
     Ok(DefinitionPlan {
         collections,
@@ -183,6 +179,21 @@ pub(crate) fn plan_changes(
         file_policies_after: owned.file_policies_after,
         notices: reader.notices,
     })
+}
+
+/// The tables whose entries the shared record must have after the change.
+fn list_unconverted(old: &StoredState<'_>, wanted: &WantedState) -> BTreeSet<FullName> {
+    let tables = &wanted.derivation.tables;
+    let mut keys: BTreeSet<_> =
+        old.list_unconverted().filter(|it| tables.contains_key(*it)).collect();
+    for (key, record) in wanted.records.values() {
+        if record.access.is_some() {
+            keys.remove(key);
+        } else {
+            keys.insert(key);
+        }
+    }
+    keys.into_iter().cloned().collect()
 }
 
 /// Adds the generated functions that evaluate the policies of channels and buckets.
@@ -211,9 +222,8 @@ fn add_row_constraints(
     wanted: &mut WantedState,
 ) -> Result<BTreeMap<FullName, String>, DefinitionError> {
     let mut unverified = BTreeMap::new();
-    for (key, derived) in
-        derivation.tables.iter().filter(|(_, it)| !it.translation.row_constraints.is_empty())
-    {
+    for key in derivation.constrained.keys() {
+        let derived = &derivation.tables[key];
         let table = &derivation.model.tables[key];
         for constraint in list_triggered(key, table, &derived.translation) {
             // An earlier release can have stored the immediate form, whatever the timing.
@@ -285,10 +295,9 @@ fn describe_wanted(
         edited
     } else {
         let changed = model.tables.list_differences(&old.model.tables, PartialEq::eq);
-        let is_checked = |(key, table): &(&FullName, &ModelTable)| {
-            changed.contains(key) || table.foreign_keys.iter().any(|it| changed.contains(&it.table))
-        };
-        model.tables.iter().filter(is_checked).collect()
+        let referencing = changed.iter().flat_map(|key| model.list_referencing(key));
+        let existing = changed.iter().filter_map(|key| model.tables.get_key_value(*key));
+        BTreeMap::from_iter(existing.chain(referencing)).into_iter().collect()
     };
     let is_affected =
         |revalidates_all: bool, table: &ModelTable| revalidates_all || table.origin.is_some();
@@ -321,7 +330,9 @@ fn describe_wanted(
         let described = derivation.collections[key].sql_table.as_deref().cloned();
         // Its declaration is partial, and only for the compiled catalog.
         let described = described.map(|record| SqlTableSchema { declaration: None, ..record });
-        let record = SqlTableSchema { source, ..described.expect("each table has a record") };
+        let access = old.can_convert_entries().then(|| Box::new(derivation.describe_access(key)));
+        let record =
+            SqlTableSchema { source, access, ..described.expect("each table has a record") };
         if is_affected(reader.revalidates_all, table) {
             bind_expressions(&derivation.compiled, key, table, &record)
                 .map_err(attribute(table.origin))?;
@@ -338,7 +349,6 @@ fn describe_wanted(
         &derivation.compiled,
     )?;
     let mut wanted = WantedState { derivation, records, changed, definitions };
-    check_sources(old, &wanted)?;
     if old.stored.has_had_former_rules() || reader.has_converted_files {
         wanted.definitions.source.push_str(CONVERTED_MARK);
     }
@@ -352,27 +362,13 @@ fn list_changed_tables(old: &StoredState<'_>, new: &CatalogDerivation) -> BTreeS
         let translation = &new.tables[key].translation;
         let recorded =
             old.find_record(&translation.native.name).and_then(|it| it.translation.as_deref());
-        translation.row_constraints == old.tables[key].translation.row_constraints
+        let earlier = &old.tables[key].translation;
+        translation.row_constraints == earlier.row_constraints
+            && translation.closed_access == earlier.closed_access
             && recorded == Some(&encode_translation(&translation.native, Vec::new()))
     };
     let keys = new.tables.list_differences(&old.tables, Arc::ptr_eq).into_iter();
     keys.filter(|key| !(old.shares_collection(new, key) && is_reproduced(key))).cloned().collect()
-}
-
-/// Limits the size of all sources.
-fn check_sources(old: &StoredState<'_>, wanted: &WantedState) -> Result<(), DefinitionError> {
-    let tables = wanted.records.values().map(|(_, record)| record.source.len());
-    let written_bytes = tables.sum::<usize>() + wanted.definitions.source.len();
-    let replaced =
-        wanted.changed.iter().filter_map(|key| old.tables.get(key)).map(|it| &it.collection.name);
-    let others: BTreeSet<_> =
-        replaced.chain(wanted.records.keys()).chain(old.model.native_collections.keys()).collect();
-    let records = others.into_iter().filter_map(|name| old.find_record(name));
-    let unchanged_bytes = old.source_bytes() - records.map(|it| it.source.len()).sum::<usize>();
-    if unchanged_bytes + written_bytes > SOURCES_BYTES_MAX {
-        return Err(exceed("sources_bytes_max", SOURCES_BYTES_MAX).into());
-    }
-    Ok(())
 }
 
 /// The notes of `derivation`, except those of the tables that it shares with `other`.

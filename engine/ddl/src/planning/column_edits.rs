@@ -60,8 +60,7 @@ pub(super) fn follow_edits(
     record.columns.retain(|column| !column.name.is_empty());
     record.primary_key.iter_mut().for_each(|name| follow(edited_table, name));
     for foreign_key in &mut record.foreign_keys {
-        let mut tables = model.tables.iter().filter(|(_, table)| !table.column_edits.is_empty());
-        let target = tables.find(|(at, _)| model.name_collection(at) == foreign_key.collection);
+        let target = model.find_stored_in(&foreign_key.collection);
         foreign_key.columns.iter_mut().for_each(|name| follow(edited_table, name));
         foreign_key.referenced.iter_mut().for_each(|name| follow(target.map(|it| it.1), name));
     }
@@ -254,7 +253,7 @@ impl EditedTable<'_> {
             return None;
         }
         let collection = self.table.name_collection(self.key);
-        let mapped = self.compiled.tables().find(|table| table.collection == collection)?;
+        let mapped = self.compiled.find_table(&collection)?;
         let json = mapped.write_planned_column(at, &value).ok()?.to_bytes();
         (json.len() <= DEFAULT_BYTES_MAX).then_some((InitialValue::Constant(expression), json))
     }

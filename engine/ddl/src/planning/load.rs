@@ -7,11 +7,11 @@
 //! kind, so that types come before tables, and tables before views.
 
 use aerodb_engine::sql::StoredTrigger;
-use aerodb_proto::{SqlObjectKind, SqlTableSchema};
+use aerodb_proto::{SqlDefinitions, SqlObjectKind, SqlTableSchema};
 use aerodb_sql::FullName;
 use aerodb_sql::base::sqlstate;
 
-use super::stored_state::CatalogDifference;
+use super::stored_collections::CatalogDifference;
 use super::{DefinitionError, SqlFile, StoredCatalog, StoredCollection};
 use crate::commands::database_settings::read_setting_name;
 use crate::commands::reader::DefinitionReader;
@@ -20,7 +20,9 @@ use crate::derivation::codec::{
     decode_identities, decode_name, decode_object, decode_shared, decode_table,
 };
 use crate::derivation::records::holds_decimals;
-use crate::model::{DefinitionModel, ModelFunction, ModelView, imply_collection};
+use crate::model::{
+    CopyOnWrite, DefinitionModel, ModelFunction, ModelView, imply_collection, list_keys,
+};
 use crate::rendering::settings::AUTO_ENABLE_RLS;
 use crate::rendering::{is_generated, render_collection_clause, render_table_head};
 use crate::syntax::cursor::{StatementCursor, refuse};
@@ -285,14 +287,15 @@ pub(crate) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, Def
     Ok(model)
 }
 
-/// Returns the same as [`load_stored`], but starts from an earlier model and decodes only the
-/// records that differ. The result is valid only if both catalogs pass [`has_independent_records`].
+/// Returns the same as [`load_stored`], but starts from an earlier model with its shared record,
+/// and decodes only the records that differ. Both catalogs must have independent records.
 pub(super) fn load_similar(
     stored: &StoredCatalog,
+    (earlier, earlier_shared): (&DefinitionModel, &CopyOnWrite<SqlDefinitions>),
     difference: &CatalogDifference<'_>,
 ) -> Result<DefinitionModel, DefinitionError> {
-    let CatalogDifference { earlier, removed, added } = difference;
-    let mut model = earlier.derivation.model.clone();
+    let CatalogDifference { removed, added } = difference;
+    let mut model = earlier.clone();
     for collection in removed {
         model.native_collections.remove(&collection.name);
         model.triggers.remove(&collection.name);
@@ -307,13 +310,15 @@ pub(super) fn load_similar(
             model.sequences.remove(&decode_name(sequence.name.as_ref())?);
         }
     }
-    if earlier.stored.definitions != stored.definitions {
-        for identity in &earlier.stored.definitions.identities {
+    if *earlier_shared != stored.definitions {
+        for identity in &earlier_shared.identities {
             model.identities.remove(&decode_object(identity)?);
         }
         let shared = start_model(stored)?;
         // An owned sequence is stored with its table.
-        model.sequences.retain(|_, sequence| sequence.owner.is_some());
+        for key in list_keys(earlier.list_owned_sequences(None)) {
+            model.sequences.remove(&key);
+        }
         model.sequences.extend(shared.sequences);
         model = DefinitionModel {
             tables: model.tables,
@@ -321,6 +326,7 @@ pub(super) fn load_similar(
             native_collections: model.native_collections,
             triggers: model.triggers,
             identities: model.identities,
+            index: model.index,
             ..shared
         };
         add_shared_objects(&mut model, stored)?;
@@ -329,24 +335,7 @@ pub(super) fn load_similar(
     complete_model(model, stored, tables)
 }
 
-/// Whether all records are typed, and no two of them define the same object of `model`. A restored
-/// collection can violate either condition.
-pub(super) fn has_independent_records(stored: &StoredCatalog, model: &DefinitionModel) -> bool {
-    let tables =
-        stored.collections.iter().filter(|it| !model.native_collections.contains_key(&it.name));
-    let mut objects = stored.definitions.identities.len();
-    for record in tables.filter_map(|collection| collection.table.as_ref()) {
-        if record.declaration.is_none() {
-            return false;
-        }
-        objects += record.identities.len();
-    }
-
-    // Duplicates collapse into one entry of the model, which makes the counts differ.
-    objects == model.identities.len() && !has_untyped_definitions(stored)
-}
-
-fn has_untyped_definitions(stored: &StoredCatalog) -> bool {
+pub(super) fn has_untyped_definitions(stored: &StoredCatalog) -> bool {
     stored.definitions.declaration.is_none() && !stored.definitions.source.is_empty()
 }
 

@@ -13,6 +13,7 @@ pub(crate) mod exposure;
 mod index_forms;
 pub(crate) mod lenient;
 pub(crate) mod load;
+mod loaded_model;
 pub(crate) mod local_times;
 mod ownership;
 mod rebound_calls;
@@ -21,6 +22,7 @@ pub(crate) mod rewrites;
 pub(crate) mod search_path;
 mod sequence_moves;
 pub(crate) mod session_parameters;
+mod stored_collections;
 pub(crate) mod stored_state;
 pub(crate) mod table_changes;
 mod unstated_grants;
@@ -44,6 +46,7 @@ use crate::derivation::validate::DefiningSession;
 use crate::model::CopyOnWrite;
 use catalog_provider::install_system_catalog;
 use changes::plan_changes;
+pub use stored_collections::{StoredCollection, StoredCollections};
 use stored_state::{PlannerCache, StoredState};
 use table_changes::CollectionOrigins;
 
@@ -57,7 +60,7 @@ pub struct StoredCatalog {
     /// The definitions that belong to no collection, such as types, views and functions.
     pub definitions: CopyOnWrite<SqlDefinitions>,
     /// All user collections, including those that SQL did not create.
-    pub collections: Vec<CopyOnWrite<StoredCollection>>,
+    pub collections: StoredCollections,
     /// The default privileges that apply to the objects that statements create.
     pub initial_grants: InitialGrants,
     /// Who has sent the statements.
@@ -92,17 +95,6 @@ impl StoredCatalog {
             login: self.author.login().map(str::to_owned),
         }
     }
-}
-
-/// A user collection.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct StoredCollection {
-    /// Its name.
-    pub name: String,
-    /// What SQL adds to it.
-    pub table: Option<SqlTableSchema>,
-    /// Whether its IDs are integers.
-    pub has_integer_ids: bool,
 }
 
 /// A project file.
@@ -324,11 +316,10 @@ fn plan_replacement(
 pub fn apply_plan(stored: &StoredCatalog, plan: &DefinitionPlan) -> StoredCatalog {
     let mut collections = stored.collections.clone();
     for former in plan.collections.iter().filter_map(|change| change.renamed_from.as_ref()) {
-        collections.retain(|found| found.name != *former);
+        collections.remove(former);
     }
     for change in &plan.collections {
-        let position = collections.iter().position(|found| found.name == change.name);
-        let former = position.map(|position| collections.remove(position));
+        let former = collections.remove(&change.name);
         let has_integer_ids = match &change.after {
             Some(after) => after.integer_ids,
             None if change.before.is_some() => continue,
@@ -336,7 +327,7 @@ pub fn apply_plan(stored: &StoredCatalog, plan: &DefinitionPlan) -> StoredCatalo
         };
         let name = change.name.clone();
         let table = change.table.clone();
-        collections.push(StoredCollection { name, table, has_integer_ids }.into());
+        collections.insert(StoredCollection { name, table, has_integer_ids }.into());
     }
     let definitions =
         plan.definitions.clone().map_or_else(|| stored.definitions.clone(), CopyOnWrite::from);

@@ -5,20 +5,22 @@
 //! derives only the tables that a change affects. A table's *record* is the `SqlTableSchema` that
 //! is stored with its collection.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use aerodb_proto::{Collection, SqlDefinitions, SqlTableSchema};
+use aerodb_engine::CollectionsById;
+use aerodb_proto::{Collection, FEATURE_LEVEL_12, SqlDefinitions, SqlTableSchema};
 use aerodb_sql::FullName;
+use aerodb_sql::base::SharedMap;
 
-use super::access_conversion::convert_stored;
-use super::load::{has_independent_records, load_similar, load_stored};
-use super::{DefinitionError, StoredCatalog, StoredCollection};
+use super::loaded_model::{AccessRules, LoadedModel};
+use super::stored_collections::CollectionConverter;
+use super::{DefinitionError, StoredCatalog, StoredCollections};
 use crate::commands::dependencies::SharedDependencies;
 use crate::commands::reader::DefinitionReader;
-use crate::derivation::{CatalogDerivation, ModelCompilation, list_different_keys};
+use crate::derivation::{CatalogDerivation, ModelCompilation};
 use crate::model::{CopyOnWrite, DefinitionModel};
 
 /// How many catalogs stay cached. The steps of a migration are planned once to check them, and then
@@ -31,74 +33,67 @@ const LOADED_CATALOGS_MAX: usize = 8;
 pub struct PlannerCache(Arc<Mutex<CachedDerivations>>);
 
 /// The cached input and result of one call of [`StoredState::load`].
-pub(super) struct LoadedCatalog {
-    /// A copy with an empty cache. Sharing the cache would create a cycle of `Arc`s.
-    pub(super) stored: StoredCatalog,
-    pub(super) derivation: Arc<CatalogDerivation>,
+struct LoadedCatalog {
+    records: LoadedModel,
+    /// See [`StoredCatalog::user_roles`].
+    user_roles: BTreeSet<String>,
+    derivation: Arc<CatalogDerivation>,
+    /// The tables that fail [`is_record_current`].
     outdated: BTreeSet<FullName>,
-    /// The total length of the `source` of all collections.
-    source_bytes: usize,
-    /// The result of [`has_independent_records`].
-    is_independent: bool,
-    /// The result of [`CatalogDerivation::remove_table_entries`] for the shared record.
-    shared_record: Arc<OnceLock<Option<SqlDefinitions>>>,
+    /// The tables whose entries are still in the shared record.
+    unconverted: SharedMap<FullName, ()>,
     /// The result of the last plan that started from this catalog.
     planned: Mutex<Option<Arc<CatalogDerivation>>>,
 }
 
 impl LoadedCatalog {
     /// Decodes and derives what differs from `earlier`.
-    fn new(
-        stored: &StoredCatalog,
-        source_bytes: usize,
-        earlier: Option<&Self>,
-    ) -> Result<Self, DefinitionError> {
-        let difference = earlier.map(|earlier| CatalogDifference::find(earlier, stored));
-        // The conversion changes the model, so that it no longer follows from each record alone.
-        let is_converted = stored.awaits_access_conversion();
-        let similar = difference.iter().find(|it| it.earlier.is_independent && !is_converted);
-        let similar = similar.map(|difference| load_similar(stored, difference)).transpose()?;
-        let (model, is_independent) = match similar {
-            Some(model) if has_independent_records(stored, &model) => (model, true),
-            _ => {
-                let mut model = load_stored(stored)?;
-                if is_converted {
-                    convert_stored(&mut model, &stored.user_roles);
-                }
-                let is_independent = !is_converted && has_independent_records(stored, &model);
-                (model, is_independent)
-            }
-        };
+    fn new(stored: &StoredCatalog, earlier: Option<&Self>) -> Result<Self, DefinitionError> {
+        let records =
+            LoadedModel::new(stored, AccessRules::Converted, earlier.map(|it| &it.records))?;
         // The new catalog is most likely the result of the last plan.
         let base =
             earlier.map(|it| it.lock_planned().clone().unwrap_or_else(|| it.derivation.clone()));
-        let compilation =
-            ModelCompilation::new(model, base.as_ref().map(|it| &*it.compilation), None);
+        let base_compilation = base.as_ref().map(|it| &*it.compilation);
+        let compilation = ModelCompilation::new(records.model.clone(), base_compilation, None);
         let derivation = Arc::new(CatalogDerivation::new(Arc::new(compilation), base.as_deref()));
-        let alike = earlier.filter(|it| {
-            it.stored.definitions == stored.definitions
-                && derivation.has_same_entries(&it.derivation)
-        });
+        let mut outdated = BTreeSet::new();
+        let mut unconverted = SharedMap::default();
+        // With an earlier result, only the tables that were outdated or have changed need a look.
+        if let Some(earlier) = earlier {
+            outdated.clone_from(&earlier.outdated);
+            unconverted.clone_from(&earlier.unconverted);
+            let difference = stored.collections.compare_with_earlier(&earlier.records.collections);
+            outdated.extend(difference.added.iter().filter_map(|it| it.find_table_key()));
+            let tables = &earlier.derivation.tables;
+            outdated.extend(
+                derivation.tables.list_differences(tables, Arc::ptr_eq).into_iter().cloned(),
+            );
+        } else {
+            outdated.extend(derivation.tables.keys().cloned());
+        }
+        for key in &outdated {
+            let record =
+                derivation.tables.get(key).and_then(|it| stored.find_record(&it.collection.name));
+            unconverted
+                .set(key.clone(), record.is_some_and(|it| it.access.is_none()).then_some(()));
+        }
+        outdated.retain(|key| !is_record_current(stored, &derivation, key));
+        let user_roles = stored.user_roles.clone();
         Ok(Self {
-            stored: StoredCatalog { cache: PlannerCache::default(), ..stored.clone() },
-            outdated: list_outdated(stored, &derivation, difference.as_ref()),
+            records,
+            user_roles,
             derivation,
-            source_bytes,
-            is_independent,
-            shared_record: alike.map(|it| it.shared_record.clone()).unwrap_or_default(),
+            outdated,
+            unconverted,
             planned: Mutex::default(),
         })
     }
 
-    /// Whether it has the records of `stored`, in any order.
     fn has_records_of(&self, stored: &StoredCatalog) -> bool {
-        self.stored.definitions == stored.definitions
-            && self.stored.user_roles == stored.user_roles
-            && {
-                let CatalogDifference { removed, added, .. } =
-                    CatalogDifference::find(self, stored);
-                removed.is_empty() && added.is_empty()
-            }
+        self.records.collections == stored.collections
+            && self.records.definitions == stored.definitions
+            && self.user_roles == stored.user_roles
     }
 
     fn lock_planned(&self) -> MutexGuard<'_, Option<Arc<CatalogDerivation>>> {
@@ -106,48 +101,10 @@ impl LoadedCatalog {
     }
 }
 
-/// The collections that differ from the `earlier` catalog. A changed collection has its old version
-/// in `removed` and its new version in `added`.
-pub(super) struct CatalogDifference<'c> {
-    pub(super) earlier: &'c LoadedCatalog,
-    pub(super) removed: Vec<&'c StoredCollection>,
-    pub(super) added: Vec<&'c StoredCollection>,
-}
-
-impl<'c> CatalogDifference<'c> {
-    fn find(earlier: &'c LoadedCatalog, stored: &'c StoredCatalog) -> Self {
-        // Most collections are shared and in the same order. Only the others are compared by name.
-        let mut before = BTreeMap::new();
-        let mut after = BTreeMap::new();
-        let mut unmatched = stored.collections.as_slice();
-        for old in &earlier.stored.collections {
-            if let [new, rest @ ..] = unmatched {
-                if old.is_shared_with(new) {
-                    unmatched = rest;
-                    continue;
-                }
-                if old.name == new.name {
-                    unmatched = rest;
-                    after.insert(&new.name, new);
-                }
-            }
-            before.insert(&old.name, old);
-        }
-        after.extend(unmatched.iter().map(|new| (&new.name, new)));
-        let mut difference = Self { earlier, removed: Vec::new(), added: Vec::new() };
-        for name in list_different_keys(&before, &after) {
-            difference.removed.extend(before.get(name).map(|&collection| &**collection));
-            difference.added.extend(after.get(name).map(|&collection| &**collection));
-        }
-        difference
-    }
-}
-
 #[derive(Default)]
 struct CachedDerivations {
-    /// The engine's collections that were converted last, with their results.
-    converted: Vec<(Arc<Collection>, CopyOnWrite<StoredCollection>)>,
-    /// Likewise for the collection that holds the shared record.
+    converter: CollectionConverter,
+    /// The collection that holds the shared record, with its last conversion.
     converted_shared: Option<(Arc<Collection>, CopyOnWrite<SqlDefinitions>)>,
     /// The most recently used catalog comes first.
     loaded: Vec<Arc<LoadedCatalog>>,
@@ -159,29 +116,10 @@ impl PlannerCache {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Converts the engine's `collections`, which must be sorted by name, into the planner's form.
-    /// A collection that has not changed since the previous call reuses its conversion.
-    pub fn convert_collections(
-        &self,
-        collections: Vec<Arc<Collection>>,
-    ) -> Vec<CopyOnWrite<StoredCollection>> {
-        let mut cached = self.lock();
-        let mut previous_entries = std::mem::take(&mut cached.converted).into_iter().peekable();
-        for collection in collections {
-            // Both lists are sorted, so entries with smaller names can no longer match.
-            while previous_entries.next_if(|(source, _)| source.name < collection.name).is_some() {}
-            let converted =
-                match previous_entries.next_if(|(source, _)| Arc::ptr_eq(source, &collection)) {
-                    Some((_, converted)) => converted,
-                    None => CopyOnWrite::from(StoredCollection {
-                        name: collection.name.clone(),
-                        table: collection.sql_table.as_deref().cloned(),
-                        has_integer_ids: collection.integer_ids,
-                    }),
-                };
-            cached.converted.push((collection, converted));
-        }
-        cached.converted.iter().map(|(_, converted)| converted.clone()).collect()
+    /// Converts the user collections among the engine's `collections` into the planner's form. A
+    /// collection that has not changed since the previous call reuses its conversion.
+    pub fn convert_collections(&self, collections: &CollectionsById) -> StoredCollections {
+        self.lock().converter.convert(collections)
     }
 
     /// Like [`Self::convert_collections`], for the system collection that holds the shared record.
@@ -212,16 +150,10 @@ pub(crate) struct StoredState<'s> {
 impl<'s> StoredState<'s> {
     /// Decodes and derives `stored`, reusing as much of the cached result as possible.
     pub(crate) fn load(stored: &'s StoredCatalog) -> Result<Self, DefinitionError> {
-        let records = stored.collections.iter().filter_map(|collection| collection.table.as_ref());
-        let source_bytes: usize = records.map(|record| record.source.len()).sum();
         let recent = stored.cache.lock().loaded.clone();
-        let known =
-            recent.iter().find(|it| it.source_bytes == source_bytes && it.has_records_of(stored));
-        let loaded = match known {
+        let loaded = match recent.iter().find(|it| it.has_records_of(stored)) {
             Some(known) => known.clone(),
-            None => {
-                Arc::new(LoadedCatalog::new(stored, source_bytes, recent.first().map(Arc::as_ref))?)
-            }
+            None => Arc::new(LoadedCatalog::new(stored, recent.first().map(Arc::as_ref))?),
         };
         let mut cached = stored.cache.lock();
         cached.loaded.retain(|other| !Arc::ptr_eq(other, &loaded));
@@ -235,9 +167,14 @@ impl<'s> StoredState<'s> {
         &self.loaded.outdated
     }
 
-    /// The total length of the `source` of all collections.
-    pub(super) fn source_bytes(&self) -> usize {
-        self.loaded.source_bytes
+    /// Whether the records that a plan writes have their own entries.
+    pub(super) fn can_convert_entries(&self) -> bool {
+        self.stored.feature_level >= FEATURE_LEVEL_12
+    }
+
+    /// The tables whose entries are in the shared record, ordered by name.
+    pub(super) fn list_unconverted(&self) -> impl Iterator<Item = &FullName> {
+        self.loaded.unconverted.keys()
     }
 
     /// Keeps the result of a plan, which is likely to be planned again or stored next.
@@ -248,18 +185,6 @@ impl<'s> StoredState<'s> {
     /// The kept derivation, if it is that of `model`.
     pub(super) fn find_planned(&self, model: &DefinitionModel) -> Option<Arc<CatalogDerivation>> {
         self.loaded.lock_planned().clone().filter(|planned| planned.model == *model)
-    }
-
-    /// Whether the stored shared record certainly equals `record` plus the entries of `wanted`.
-    pub(super) fn keeps_shared_record(
-        &self,
-        wanted: &CatalogDerivation,
-        record: &SqlDefinitions,
-    ) -> bool {
-        let remove_entries = || self.remove_table_entries(&self.stored.definitions);
-        record.functions == self.stored.definitions.functions
-            && wanted.has_same_entries(&self.derivation)
-            && self.loaded.shared_record.get_or_init(remove_entries).as_ref() == Some(record)
     }
 
     pub(crate) fn find_record(&self, collection: &str) -> Option<&'s SqlTableSchema> {
@@ -294,7 +219,7 @@ impl Deref for StoredState<'_> {
 
 impl StoredCatalog {
     fn find_record(&self, collection: &str) -> Option<&SqlTableSchema> {
-        self.collections.iter().find(|it| it.name == collection)?.table.as_ref()
+        self.collections.get(collection)?.table.as_ref()
     }
 
     /// Whether a plan for one of the two catalogs is valid for the other.
@@ -303,33 +228,22 @@ impl StoredCatalog {
     }
 }
 
-/// Returns the tables whose stored record differs from the one derived from their definition. This
-/// happens when a migration adds a temporary column, or a restore brings back an older record.
-fn list_outdated(
+/// Whether the stored record of the table `key` is the one derived from its definition, or there is
+/// no such table. It is not while a migration has added a temporary column, or after a restore has
+/// brought back an older record.
+fn is_record_current(
     stored: &StoredCatalog,
     derivation: &CatalogDerivation,
-    earlier: Option<&CatalogDifference<'_>>,
-) -> BTreeSet<FullName> {
-    // With an earlier result, only the tables that were outdated or have changed are candidates.
-    let mut keys = BTreeSet::new();
-    if let Some(CatalogDifference { earlier, added, .. }) = earlier {
-        keys.clone_from(&earlier.outdated);
-        keys.extend(added.iter().filter_map(|collection| collection.find_table_key()));
-        keys.extend(derivation.list_unshared(&earlier.derivation).map(|(key, _)| key.clone()));
-    } else {
-        keys.extend(derivation.tables.keys().cloned());
-    }
-
-    let is_current = |derived: &Collection| {
-        let both = stored.find_record(&derived.name).zip(derived.sql_table.as_ref());
-        both.is_some_and(|(stored, derived)| {
-            stored.columns == derived.columns
-                && stored.checks == derived.checks
-                && stored.foreign_keys == derived.foreign_keys
-                && stored.referenced_by == derived.referenced_by
-                && stored.service_denials == derived.service_denials
-        })
-    };
-    keys.retain(|key| derivation.tables.get(key).is_some_and(|it| !is_current(&it.collection)));
-    keys
+    key: &FullName,
+) -> bool {
+    let Some(table) = derivation.tables.get(key) else { return true };
+    let both = stored.find_record(&table.collection.name).zip(table.collection.sql_table.as_ref());
+    both.is_some_and(|(stored, derived)| {
+        stored.columns == derived.columns
+            && stored.checks == derived.checks
+            && stored.foreign_keys == derived.foreign_keys
+            && stored.referenced_by == derived.referenced_by
+            && stored.service_denials == derived.service_denials
+            && stored.access.as_deref().is_none_or(|it| *it == derivation.describe_access(key))
+    })
 }

@@ -189,8 +189,8 @@ pub(crate) fn render_table(model: &DefinitionModel, key: &FullName, table: &Mode
     let name = quote_key(key);
     let mut statements = Vec::new();
     let mut ownerships = Vec::new();
-    for (sequence_key, sequence) in &model.sequences {
-        let Some((_, column)) = sequence.owner.as_ref().filter(|it| it.0 == *key) else { continue };
+    for (sequence_key, sequence) in model.list_owned_sequences(Some(key)) {
+        let Some((_, column)) = &sequence.owner else { continue };
         ownerships.extend(sequence.render_grants(model, sequence_key));
         let is_identity = table.find_column(column).is_some_and(|column| {
             matches!(&column.source, ValueSource::Identity { sequence, .. }
@@ -476,14 +476,12 @@ pub(crate) fn render_definitions(model: &DefinitionModel) -> String {
         statement.extend(domain.checks.iter().map(|check| format!("\n  {}", render_check(check))));
         statements.push(statement);
     }
-    for (key, sequence) in model.sequences.iter().filter(|(_, it)| it.owner.is_none()) {
+    for (key, sequence) in model.list_owned_sequences(None) {
         statements.push(format!("create sequence {}{}", quote_key(key), render_steps(model, key)));
         statements.extend(sequence.render_grants(model, key));
     }
-    for (object, owner) in model.list_owners() {
-        if !matches!(object, ObjectName::Relation(key) if model.tables.contains_key(key)) {
-            statements.extend(access::render_owner(model, object, owner));
-        }
+    for (object, owner) in model.list_shared_owners() {
+        statements.extend(access::render_owner(model, &object, owner));
     }
     statements.extend(model.file_policies.iter().map(|it| render_policy(it, "storage.objects")));
     for (key, policies) in &model.service_policies {

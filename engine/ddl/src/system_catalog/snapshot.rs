@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use aerodb_engine::sql::{SqlSchema, TableKind};
+use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::catalog::system::{CatalogVersion, RELATION_OID_FUNCTION};
 use aerodb_sql::value::wire::{WireColumn, WireType};
 use aerodb_sql::{
@@ -61,7 +61,7 @@ pub(crate) struct CatalogSnapshot {
 impl CatalogSnapshot {
     /// Creates a snapshot with empty caches. `schema` must be the compiled form of `model`.
     pub(crate) fn new(model: DefinitionModel, schema: &SqlSchema) -> Self {
-        let services = schema.tables().filter(|mapped| mapped.kind != TableKind::Collection);
+        let services = schema.list_service_views();
         let definitions = services.map(|mapped| &mapped.table.definition);
         let mut service_tables: Vec<_> = definitions
             .map(|table| FullName::new(table.schema.clone(), table.name.clone()))

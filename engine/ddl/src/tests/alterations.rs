@@ -87,7 +87,10 @@ fn only_real_dependents_block_a_drop() {
     let files = render_after(&mut stored, "alter table sales drop owner cascade");
     assert!(files.contains("policy staff") && !files.contains("policy buyers"), "{files}");
     let files = render_after(&mut stored, "drop schema public cascade; create schema public");
-    assert!(stored.collections.is_empty() && !files.contains("create function"), "{files}");
+    assert!(
+        stored.collections.iter().next().is_none() && !files.contains("create function"),
+        "{files}"
+    );
 }
 
 #[test]
@@ -216,7 +219,7 @@ fn a_push_keeps_an_index_name_that_omits_included_columns() {
     let push = |stored: &StoredCatalog| {
         let plan = plan_files(stored, &[SqlFile { name: "t", content }]).unwrap();
         let pushed = apply_plan(stored, &plan);
-        render_table_file(pushed.collections[0].table.as_ref().unwrap())
+        render_table_file(pushed.collections.iter().next().unwrap().table.as_ref().unwrap())
     };
     let mut stored = StoredCatalog::default();
     assert!(push(&stored).contains("t_a_b_key"));

@@ -17,7 +17,7 @@ fn push(stored: &StoredCatalog, content: &str) -> DefinitionPlan {
 
 /// The file that a pull writes, and from which a backup is restored.
 fn pull(stored: &StoredCatalog) -> String {
-    render_table_file(stored.collections[0].table.as_ref().unwrap())
+    render_table_file(stored.collections.iter().next().unwrap().table.as_ref().unwrap())
 }
 
 fn has_warning(plan: &DefinitionPlan) -> bool {
@@ -26,7 +26,7 @@ fn has_warning(plan: &DefinitionPlan) -> bool {
 
 #[track_caller]
 fn assert_key_is_document_id(stored: &StoredCatalog) {
-    let table = stored.collections[0].table.as_ref().unwrap();
+    let table = stored.collections.iter().next().unwrap().table.as_ref().unwrap();
     assert_eq!(table.primary_key, ["id"]);
     assert!(table.deferrable.is_empty());
 }
@@ -41,7 +41,7 @@ fn a_key_from_below_level_10_stays_the_document_id() {
     assert_key_is_document_id(&apply_plan(&stored, &push(&stored, SEATS)));
 
     let mut upgrade = plan_upgrade(&stored).unwrap();
-    stored.collections[0].table = Some(upgrade.tables.remove(0).0);
+    stored.collections.iter_mut().next().unwrap().table = Some(upgrade.tables.remove(0).0);
     stored.definitions = upgrade.definitions.into();
     assert_key_is_document_id(&stored);
 

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use aerodb_proto::FEATURE_LEVEL_12;
 use aerodb_sql::FullName;
 
 use super::*;
@@ -51,6 +52,17 @@ const STATEMENTS: &[&str] = &[
     "revoke select on $t from $r",
     "grant all on $t to $r",
     "create trigger $p before update on $t for each row execute function touch()",
+    "drop trigger $p on $t",
+    "alter table $t add column $p serial",
+    "alter table $t rename who to $p",
+    "alter table $t add foreign key (who) references auth.users on update cascade",
+    "alter table $t owner to editor",
+    "alter table $t force row level security",
+    "grant usage on all sequences in schema public to $r",
+    "alter publication supabase_realtime add table $t",
+    "create schema $p",
+    "create table $p.teams (id serial primary key, team int references $t)",
+    "drop schema $p cascade",
 ];
 
 const INITIAL_SCHEMA: &str = "
@@ -81,6 +93,15 @@ fn describe_derivation(state: &StoredState<'_>) -> String {
     format!("{collections:?}\n{:?}\n{:?}", state.files, state.notes)
 }
 
+/// What the compiled catalog has besides the definitions and triggers of its tables.
+fn describe_catalog(state: &StoredState<'_>) -> String {
+    let compiled = &state.compiled;
+    let tables: Vec<_> = compiled.tables().map(|it| (&it.collection, it.referenced_by())).collect();
+    let logins = &compiled.catalog().logins;
+    let owners: Vec<_> = logins.owners.iter().filter(|(_, owners)| !owners.is_empty()).collect();
+    format!("{tables:?}\n{:?}\n{owners:?}\n{:?}", compiled.sequences(), logins.sequence_grantees)
+}
+
 /// Asserts that loading `stored` gives the same result with and without the cache, and that
 /// planning all tables again changes nothing. `history` is printed on failure.
 fn assert_fully_derived(stored: &StoredCatalog, history: &str) {
@@ -90,17 +111,24 @@ fn assert_fully_derived(stored: &StoredCatalog, history: &str) {
         let complete = StoredState::load(&uncached)?;
         assert_eq!(incremental.model, complete.model, "{history}");
         assert_eq!(describe_derivation(&incremental), describe_derivation(&complete));
+        assert_eq!(describe_catalog(&incremental), describe_catalog(&complete), "{history}");
         for (reused, new) in incremental.compiled.tables().zip(complete.compiled.tables()) {
             assert_eq!(reused.table.definition, new.table.definition);
             let triggers = incremental.compiled.list_stored_triggers(&new.collection);
             assert_eq!(triggers, complete.compiled.list_stored_triggers(&new.collection));
         }
         let mut reader = complete.start_reader();
-        reader.revalidates_all = true;
+        // That would also convert the tables that still have their entries in the shared record.
+        reader.revalidates_all = !has_unconverted_tables(stored);
         plan_changes(&complete, reader, None)
     });
     let plan = plan.unwrap_or_else(|failure| panic!("{}{history}", failure.error));
     assert!(plan.collections.is_empty() && plan.definitions.is_none(), "{plan:?}{history}");
+}
+
+fn has_unconverted_tables(stored: &StoredCatalog) -> bool {
+    let mut records = stored.collections.iter().flat_map(|it| &it.table);
+    stored.feature_level >= FEATURE_LEVEL_12 && records.any(|record| record.access.is_none())
 }
 
 #[test]
@@ -111,7 +139,14 @@ fn random_changes_leave_what_a_complete_derivation_produces() {
         let mut stored = StoredCatalog::default();
         apply(&mut stored, INITIAL_SCHEMA);
         let mut history = format!("\nseed {seed}");
-        for _ in 0..40 {
+        for step in 0..50 {
+            // The cluster reaches the level at another time in each run.
+            if step == seed * 4 {
+                stored.feature_level = FEATURE_LEVEL_12;
+            }
+            if step == seed * 4 + 10 {
+                convert_entries(&mut stored);
+            }
             let statement = random
                 .choose(STATEMENTS)
                 .replace("$t", random.choose(&TABLES))
@@ -263,4 +298,77 @@ fn a_new_owner_restricts_a_sequence_whose_grants_stay_the_same() {
     stored = apply_plan(&stored, &plan);
     assert!(stored.definitions.sequence_usage.iter().any(|it| it.sequence == "public.tickets"));
     assert_fully_derived(&stored, "");
+}
+
+fn convert_entries(stored: &mut StoredCatalog) {
+    let conversion = crate::plan_entry_conversion(stored).unwrap();
+    for (name, table) in conversion.tables {
+        let known = stored.collections.get(&name).unwrap();
+        let converted = StoredCollection { table: Some(table), ..StoredCollection::clone(known) };
+        stored.collections.insert(converted.into());
+    }
+    stored.definitions = conversion.definitions.into();
+}
+
+#[test]
+fn the_conversion_moves_each_entry_to_its_table() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, INITIAL_SCHEMA);
+    apply(&mut stored, "alter publication supabase_realtime add table teams");
+    apply(&mut stored, "revoke all on members from anon; create sequence tickets");
+    let before = stored.definitions.clone();
+    stored.feature_level = FEATURE_LEVEL_12;
+    convert_entries(&mut stored);
+
+    let after = &stored.definitions;
+    let is_named =
+        |name: &str| after.sequences.iter().any(|it| format!("{}.{}", it.schema, it.name) == name);
+    assert!(after.sequence_usage.iter().all(|it| is_named(&it.sequence)));
+    assert!(after.client_rules.is_empty() && after.closed_access.is_empty());
+    let records = stored.collections.iter().flat_map(|it| &it.table);
+    let tables: Vec<_> = records.map(|it| it.access.as_deref().unwrap()).collect();
+    let rules: Vec<_> = tables.iter().flat_map(|it| it.client_rules.clone()).collect();
+    assert!(!rules.is_empty() && rules == before.client_rules);
+    let closed: Vec<_> = tables.iter().flat_map(|it| &it.closed_access).collect();
+    assert!(!closed.is_empty() && before.closed_access.iter().all(|it| closed.contains(&it)));
+    let usage = tables.iter().flat_map(|it| &it.sequence_usage).chain(&after.sequence_usage);
+    let mut usage: Vec<_> = usage.cloned().collect();
+    usage.sort_by(|left, right| left.sequence.cmp(&right.sequence));
+    assert_eq!(usage, before.sequence_usage);
+    assert_fully_derived(&stored, "");
+}
+
+/// The native API drops only the table's record, and a sequence without entries is open.
+#[test]
+fn the_entries_of_a_sequence_outlast_the_table_that_owns_it() {
+    let mut stored = StoredCatalog { feature_level: FEATURE_LEVEL_12, ..StoredCatalog::default() };
+    apply(&mut stored, "create table tickets (id uuid primary key, number serial)");
+    let shared = &stored.definitions.sequence_usage;
+    assert!(shared.iter().any(|it| it.sequence == "public.tickets_number_seq"));
+}
+
+#[test]
+fn the_definitions_of_a_table_rewrite_no_other_record() {
+    let mut stored = StoredCatalog { feature_level: FEATURE_LEVEL_12, ..StoredCatalog::default() };
+    apply(&mut stored, INITIAL_SCHEMA);
+    apply(&mut stored, "create schema tenant; create table tenant.extra (id serial primary key)");
+    for statement in [
+        "create table extra (id serial primary key, team int)",
+        "alter table extra add foreign key (team) references teams",
+        "revoke all on extra from anon",
+        "alter publication supabase_realtime add table extra",
+        "alter table extra owner to editor",
+        "drop table extra",
+    ] {
+        let before = run_guarded(|| Ok(StoredState::load(&stored)?.derivation)).unwrap();
+        let plan = apply(&mut stored, statement);
+        assert_eq!(plan.definitions, None, "{statement}");
+        assert!(plan.collections.iter().map(|it| &it.name).eq(["extra"]), "{statement}");
+        let after = run_guarded(|| Ok(StoredState::load(&stored)?.derivation)).unwrap();
+        let derived = after.list_unshared(&before).map(|(key, _)| key);
+        assert!(
+            derived.into_iter().all(|key| *key == FullName::new("public", "extra")),
+            "{statement}"
+        );
+    }
 }

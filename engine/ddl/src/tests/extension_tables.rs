@@ -19,5 +19,5 @@ fn a_table_in_extensions_is_like_one_in_an_unexposed_schema() {
         list_policies(&expected, "hidden_counts")
     );
     apply(&mut stored, "drop table extensions.counts");
-    assert_eq!(stored.collections.len(), 1);
+    assert_eq!(stored.collections.iter().count(), 1);
 }

@@ -22,7 +22,8 @@ fn list_paths(stored: &StoredCatalog) -> Vec<String> {
 }
 
 fn check_unchanged_by_push(stored: &StoredCatalog) {
-    let content = &render_table_file(stored.collections[0].table.as_ref().unwrap());
+    let content =
+        &render_table_file(stored.collections.iter().next().unwrap().table.as_ref().unwrap());
     let plan = plan_files(stored, &[SqlFile { name: "people", content }]).unwrap();
     assert!(plan.collections.is_empty());
 }
@@ -41,7 +42,7 @@ fn indexes_without_forms_change_only_through_reindex() {
     apply(&mut stored, PEOPLE.split(';').next().unwrap());
     let mut stored = remove_typed_records(&stored);
     // Below feature level 9, the source had no operator classes and collations.
-    stored.collections[0].table.as_mut().unwrap().source += "
+    stored.collections.iter_mut().next().unwrap().table.as_mut().unwrap().source += "
         create index by_lower on public.people (lower(name));
         create index by_email on public.people (email);
         create index by_part on public.people using gin (name);

@@ -81,7 +81,7 @@ fn apply(stored: &mut StoredCatalog, script: &str) -> DefinitionPlan {
         let is_native = change.before.is_none() && change.after.is_none();
         stored.collections.retain(|collection| collection.name != change.name);
         if is_native || change.after.is_some() {
-            stored.collections.push(
+            stored.collections.insert(
                 StoredCollection {
                     name: change.name.clone(),
                     table: change.table.clone(),
@@ -101,7 +101,8 @@ fn apply(stored: &mut StoredCatalog, script: &str) -> DefinitionPlan {
 /// The tables of [`NOTES`], and the native collection `events`.
 fn create_catalog() -> (StoredCatalog, DefinitionPlan) {
     let events = StoredCollection { name: "events".to_owned(), ..Default::default() }.into();
-    let mut stored = StoredCatalog { collections: vec![events], ..Default::default() };
+    let mut stored =
+        StoredCatalog { collections: [events].into_iter().collect(), ..Default::default() };
     let plan = apply(&mut stored, NOTES);
     (stored, plan)
 }
@@ -123,7 +124,8 @@ fn a_stored_column_becomes_exact_only_when_its_type_is_altered() {
     let mut stored = StoredCatalog::default();
     apply(&mut stored, "create table t (a numeric)");
     let mut stored = stored_records::remove_typed_records(&stored);
-    stored.collections[0].table.as_mut().unwrap().columns[0].is_exact = false;
+    stored.collections.iter_mut().next().unwrap().table.as_mut().unwrap().columns[0].is_exact =
+        false;
     for (change, expected) in
         [("add b numeric", [false, true]), ("alter a type numeric", [true, true])]
     {

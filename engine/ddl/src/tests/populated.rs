@@ -27,7 +27,8 @@ fn define(script: &str) -> StoredCatalog {
 
 /// Plans `script` as if every table had rows.
 fn migrate(stored: &mut StoredCatalog, script: &str) -> SqlResult<Vec<StepAction>> {
-    let populated = stored.collections.iter().map(|it| it.name.clone()).collect();
+    let collections = stored.collections.clone();
+    let populated = crate::CollectionSet::matching(move |name| collections.get(name).is_some());
     let mut inputs = MigrationInputs { populated, ..MigrationInputs::default() };
     let mut review =
         |before: &StoredCatalog, plan: &DefinitionPlan| SqlResult::Ok(apply_plan(before, plan));

@@ -61,7 +61,7 @@ fn a_widened_serial_of_an_earlier_release_keeps_its_type() {
     apply(&mut stored, "create table t (n serial)");
     let mut stored = stored_records::remove_typed_records(&stored);
     apply(&mut stored, "alter table t alter n type bigint");
-    let identities = &stored.collections[0].table.as_ref().unwrap().identities;
+    let identities = &stored.collections.iter().next().unwrap().table.as_ref().unwrap().identities;
     let mut annotations = identities.iter().flat_map(|it| &it.parts).flat_map(|it| &it.annotations);
     assert!(annotations.any(|it| it.values == ["integer"]));
 }

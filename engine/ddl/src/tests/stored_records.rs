@@ -203,7 +203,7 @@ fn a_deploy_keeps_the_objects_that_project_files_omit() {
         table: None,
         has_integer_ids: false,
     };
-    stored.collections.push(native.into());
+    stored.collections.insert(native.into());
     let script = "create publication audit for table notes;
         create server remote foreign data wrapper files;
         comment on publication audit is 'kept';

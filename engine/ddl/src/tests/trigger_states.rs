@@ -17,7 +17,9 @@ const ALWAYS: &str = "alter table parcels enable always trigger t;";
 const REPLICA: &str = "alter table auth.users enable replica trigger t;";
 
 fn list_states(stored: &StoredCatalog) -> Vec<TriggerState> {
-    let mut triggers = StoredTrigger::decode_table(stored.collections[0].table.as_ref().unwrap());
+    let mut triggers = StoredTrigger::decode_table(
+        stored.collections.iter().next().unwrap().table.as_ref().unwrap(),
+    );
     triggers.extend(StoredTrigger::decode_shared(&stored.definitions));
     triggers.iter().map(|trigger| trigger.state).collect()
 }
@@ -41,7 +43,8 @@ fn states_survive_renames_project_files_and_diffs() {
     }
 
     // Backups restore tables from the same files.
-    let table = render_table_file(stored.collections[0].table.as_ref().unwrap());
+    let table =
+        render_table_file(stored.collections.iter().next().unwrap().table.as_ref().unwrap());
     let shared = render_definitions_file(&stored.definitions);
     let files =
         [SqlFile { name: "packets", content: &table }, SqlFile { name: "_sql", content: &shared }];

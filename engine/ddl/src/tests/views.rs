@@ -31,7 +31,8 @@ fn views_keep_their_columns_and_privileges() {
     assert!(!offers.query.contains('*'), "{}", offers.query);
 
     let definitions = render_definitions_file(&stored.definitions);
-    let books = render_table_file(stored.collections[0].table.as_ref().unwrap());
+    let books =
+        render_table_file(stored.collections.iter().next().unwrap().table.as_ref().unwrap());
     let files = [
         SqlFile { name: "_sql", content: &definitions },
         SqlFile { name: "books", content: &books },

@@ -11,6 +11,3 @@ pub(crate) mod references;
 pub mod sql;
 
 pub(crate) use policies::{USE_DUMP, is_policy_role};
-
-/// The maximum number of collections in a cluster.
-pub(crate) const COLLECTIONS_MAX: usize = 1_000;

@@ -1,49 +1,230 @@
 //! A sorted, persistent map. Versions of a catalog share most of their entries, so cloning a
 //! version, changing it and comparing the two should cost only as much as the change.
+//!
+//! It is a B+ tree whose nodes are copied on write. Nodes split when they are full, and disappear
+//! when they are empty.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
-use std::iter::{FlatMap, Map};
+use std::iter::Map;
 use std::ops::Index;
 use std::sync::Arc;
-use std::{fmt, slice};
+use std::{fmt, vec};
 
-/// A change copies one chunk, which has at most this many entries.
-const CHUNK_ENTRIES_MAX: usize = 24;
+/// A change copies one node of each level, which has at most this many entries or children.
+const NODE_ITEMS_MAX: usize = 16;
 
-/// A range of consecutive entries, which clones of the map share. It is never empty.
-type Chunk<K, V> = Arc<Vec<(K, V)>>;
 /// An iterator that maps the items of `I` to `T`. It uses a function pointer so that methods can
 /// name their return types.
 type Projection<I, T> = Map<I, fn(<I as Iterator>::Item) -> T>;
-type ChunkEntriesMut<'m, K, V> = Projection<slice::IterMut<'m, (K, V)>, (&'m K, &'m mut V)>;
-type ChunkOpener<'m, K, V> = fn(&'m mut Chunk<K, V>) -> ChunkEntriesMut<'m, K, V>;
-type EntriesMut<'m, K, V> =
-    FlatMap<slice::IterMut<'m, Chunk<K, V>>, ChunkEntriesMut<'m, K, V>, ChunkOpener<'m, K, V>>;
+type EntriesMut<'m, K, V> = vec::IntoIter<(&'m K, &'m mut V)>;
+
+/// A range of consecutive entries, which clones of the map share. It is never empty, and all
+/// leaves have the same depth.
+#[derive(Clone)]
+enum Node<K, V> {
+    Leaf(Vec<(K, V)>),
+    Branch(Vec<Arc<Self>>),
+}
+
+impl<K, V> Node<K, V> {
+    fn first_key(&self) -> &K {
+        match self {
+            Self::Leaf(entries) => &entries[0].0,
+            Self::Branch(children) => children[0].first_key(),
+        }
+    }
+
+    fn height(&self) -> usize {
+        match self {
+            Self::Leaf(_) => 0,
+            Self::Branch(children) => 1 + children[0].height(),
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        match self {
+            Self::Leaf(entries) => entries.is_empty(),
+            Self::Branch(children) => children.is_empty(),
+        }
+    }
+}
+
+/// The position of the child to which `key` belongs.
+fn choose_child<K: Borrow<Q>, V, Q: Ord + ?Sized>(children: &[Arc<Node<K, V>>], key: &Q) -> usize {
+    // The first child is left out of the search, because it also takes all smaller keys.
+    children[1..].partition_point(|child| child.first_key().borrow() <= key)
+}
+
+/// The position of `key`, or else the position at which it belongs.
+fn search_leaf<K: Borrow<Q>, V, Q: Ord + ?Sized>(
+    entries: &[(K, V)],
+    key: &Q,
+) -> Result<usize, usize> {
+    let mut start = 0;
+    let mut end = entries.len();
+    // Unlike `binary_search_by`, this stops at the first match, which saves comparisons of names.
+    while start < end {
+        let middle = (start + end) / 2;
+        match entries[middle].0.borrow().cmp(key) {
+            Ordering::Less => start = middle + 1,
+            Ordering::Equal => return Ok(middle),
+            Ordering::Greater => end = middle,
+        }
+    }
+    Err(start)
+}
+
+/// Removes the upper half of `items` if there are too many.
+fn split_full<T>(items: &mut Vec<T>) -> Option<Vec<T>> {
+    if items.len() <= NODE_ITEMS_MAX {
+        return None;
+    }
+    let upper = items.split_off(NODE_ITEMS_MAX / 2);
+    items.shrink_to_fit();
+    Some(upper)
+}
+
+impl<K: Ord + Clone, V: Clone> Node<K, V> {
+    /// Returns the former value, and the node that must follow this one if it has split.
+    fn insert(&mut self, key: K, value: V) -> (Option<V>, Option<Self>) {
+        match self {
+            Self::Leaf(entries) => match search_leaf(entries, &key) {
+                Ok(position) => (Some(std::mem::replace(&mut entries[position].1, value)), None),
+                Err(position) => {
+                    entries.insert(position, (key, value));
+                    (None, split_full(entries).map(Self::Leaf))
+                }
+            },
+            Self::Branch(children) => {
+                let position = choose_child(children, &key);
+                let (former, upper) = Arc::make_mut(&mut children[position]).insert(key, value);
+                if let Some(upper) = upper {
+                    children.insert(position + 1, Arc::new(upper));
+                }
+                (former, split_full(children).map(Self::Branch))
+            }
+        }
+    }
+
+    fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
+    where
+        K: Borrow<Q>,
+    {
+        match self {
+            Self::Leaf(entries) => search_leaf(entries, key).ok().map(|at| &mut entries[at].1),
+            Self::Branch(children) => {
+                let position = choose_child(children, key);
+                Arc::make_mut(&mut children[position]).get_mut(key)
+            }
+        }
+    }
+
+    /// The caller must discard this node if it becomes empty.
+    fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
+    where
+        K: Borrow<Q>,
+    {
+        match self {
+            Self::Leaf(entries) => search_leaf(entries, key).ok().map(|at| entries.remove(at).1),
+            Self::Branch(children) => {
+                let position = choose_child(children, key);
+                let value = Arc::make_mut(&mut children[position]).remove(key);
+                if children[position].is_empty() {
+                    children.remove(position);
+                }
+                value
+            }
+        }
+    }
+
+    fn collect_mut<'m>(&'m mut self, all: &mut Vec<(&'m K, &'m mut V)>) {
+        match self {
+            Self::Leaf(entries) => {
+                all.extend(entries.iter_mut().map(|(key, value)| (&*key, value)))
+            }
+            Self::Branch(children) => {
+                children.iter_mut().for_each(|child| Arc::make_mut(child).collect_mut(all));
+            }
+        }
+    }
+}
 
 /// A sorted map whose clones share the entries that neither has changed.
-#[derive(Clone)]
 pub struct SharedMap<K, V> {
-    chunks: Arc<Vec<Chunk<K, V>>>,
+    root: Option<Arc<Node<K, V>>>,
     len: usize,
 }
 
 /// Iterates over a [`SharedMap`] in the order of its keys.
-#[derive(Clone)]
 pub struct SharedEntries<'m, K, V> {
-    current: &'m [(K, V)],
-    later: &'m [Chunk<K, V>],
+    /// The rest of the current leaf.
+    entries: &'m [(K, V)],
+    /// The nodes that follow it in its parent.
+    siblings: &'m [Arc<Node<K, V>>],
+    /// Likewise for its ancestors, from the root downwards.
+    later: Vec<&'m [Arc<Node<K, V>>]>,
 }
 
 impl<'m, K, V> SharedEntries<'m, K, V> {
-    /// The next entries, up to the end of their chunk. It is empty at the end of the map.
-    fn peek_chunk(&mut self) -> &'m [(K, V)] {
-        if let ([], [next, later @ ..]) = (self.current, self.later) {
-            self.current = next.as_slice();
-            self.later = later;
+    /// The largest node that starts at the next entry, unless a leaf is open.
+    fn peek_node(&mut self) -> Option<&'m Arc<Node<K, V>>> {
+        if !self.entries.is_empty() {
+            return None;
         }
-        self.current
+        if self.siblings.is_empty() {
+            self.siblings = self.later.pop()?;
+        }
+        self.siblings.first()
+    }
+
+    /// Moves past the result of [`Self::peek_node`].
+    fn skip_node(&mut self) {
+        self.siblings = &self.siblings[1..];
+    }
+
+    /// Replaces the result of [`Self::peek_node`] with its children or entries.
+    fn open_node(&mut self) {
+        let node = &self.siblings[0];
+        self.skip_node();
+        match &**node {
+            Node::Leaf(entries) => self.entries = entries,
+            Node::Branch(children) => {
+                if !self.siblings.is_empty() {
+                    self.later.push(self.siblings);
+                }
+                self.siblings = children;
+            }
+        }
+    }
+
+    /// The next entries, up to the end of their leaf. It is empty at the end of the map.
+    fn peek_leaf(&mut self) -> &'m [(K, V)] {
+        while self.peek_node().is_some() {
+            self.open_node();
+        }
+        self.entries
+    }
+
+    /// Advances both iterators past the nodes that they share, if both are between two leaves.
+    fn skip_shared_nodes(&mut self, other: &mut Self) {
+        while let (Some(left), Some(right)) = (self.peek_node(), other.peek_node()) {
+            if Arc::ptr_eq(left, right) {
+                self.skip_node();
+                other.skip_node();
+            } else if left.height() >= right.height() {
+                self.open_node();
+            } else {
+                other.open_node();
+            }
+        }
+    }
+}
+
+impl<K, V> Clone for SharedEntries<'_, K, V> {
+    fn clone(&self) -> Self {
+        Self { later: self.later.clone(), ..*self }
     }
 }
 
@@ -51,8 +232,8 @@ impl<'m, K, V> Iterator for SharedEntries<'m, K, V> {
     type Item = (&'m K, &'m V);
 
     fn next(&mut self) -> Option<Self::Item> {
-        let [(key, value), rest @ ..] = self.peek_chunk() else { return None };
-        self.current = rest;
+        let [(key, value), rest @ ..] = self.peek_leaf() else { return None };
+        self.entries = rest;
         Some((key, value))
     }
 }
@@ -68,9 +249,15 @@ impl<K, V> SharedMap<K, V> {
         self.len == 0
     }
 
+    /// Whether neither map has been changed since one was cloned from the other.
+    pub fn is_shared_with(&self, other: &Self) -> bool {
+        self.root.as_ref().map(Arc::as_ptr) == other.root.as_ref().map(Arc::as_ptr)
+    }
+
     /// All entries.
     pub fn iter(&self) -> SharedEntries<'_, K, V> {
-        SharedEntries { current: &[], later: self.chunks.as_slice() }
+        let siblings = self.root.as_slice();
+        SharedEntries { entries: &[], siblings, later: Vec::new() }
     }
 
     /// All keys.
@@ -85,29 +272,26 @@ impl<K, V> SharedMap<K, V> {
         self.iter().map(project)
     }
 
-    /// The chunk to which `key` belongs, and the result of a binary search in that chunk.
-    fn locate<Q: Ord + ?Sized>(&self, key: &Q) -> (usize, Result<usize, usize>)
-    where
-        K: Borrow<Q>,
-    {
-        let Some((_, later)) = self.chunks.split_first() else { return (0, Err(0)) };
-        let compare = |(known, _): &(K, V)| Q::cmp(<K as Borrow<Q>>::borrow(known), key);
-        // The first chunk is left out of the search, because it also takes all smaller keys.
-        let chunk = later.partition_point(|chunk| compare(&chunk[0]).is_le());
-        (chunk, self.chunks[chunk].binary_search_by(compare))
-    }
-
     /// The entry with this key.
+    #[inline]
     pub fn get_key_value<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&K, &V)>
     where
         K: Borrow<Q>,
     {
-        let (chunk, Ok(position)) = self.locate(key) else { return None };
-        let (key, value) = &self.chunks[chunk][position];
-        Some((key, value))
+        let mut node = self.root.as_deref()?;
+        loop {
+            match node {
+                Node::Branch(children) => node = &children[choose_child(children, key)],
+                Node::Leaf(entries) => {
+                    let (key, value) = &entries[search_leaf(entries, key).ok()?];
+                    return Some((key, value));
+                }
+            }
+        }
     }
 
     /// The value of `key`.
+    #[inline]
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
@@ -127,14 +311,17 @@ impl<K, V> SharedMap<K, V> {
 impl<K: Ord, V> SharedMap<K, V> {
     /// The entries whose keys are at least `start`.
     pub fn iter_from(&self, start: &K) -> SharedEntries<'_, K, V> {
-        let (chunk, Ok(position) | Err(position)) = self.locate(start);
-        match &self.chunks[chunk..] {
-            [first, later @ ..] => SharedEntries { current: &first[position..], later },
-            [] => self.iter(),
+        let mut rest = self.iter();
+        while rest.peek_node().is_some() {
+            rest.siblings = &rest.siblings[choose_child(rest.siblings, start)..];
+            rest.open_node();
         }
+        let (Ok(position) | Err(position)) = search_leaf(rest.entries, start);
+        rest.entries = &rest.entries[position..];
+        rest
     }
 
-    /// The keys that only one of the maps has, or whose two values fail `is_same`. Chunks that the
+    /// The keys that only one of the maps has, or whose two values fail `is_same`. Nodes that the
     /// maps share are skipped without comparing them.
     pub fn list_differences<'m>(
         &'m self,
@@ -142,18 +329,19 @@ impl<K: Ord, V> SharedMap<K, V> {
         is_same: impl Fn(&V, &V) -> bool,
     ) -> BTreeSet<&'m K> {
         let mut different = BTreeSet::new();
-        if Arc::ptr_eq(&self.chunks, &other.chunks) {
-            return different;
-        }
         let mut left = self.iter();
         let mut right = other.iter();
-        while let ([(key, value), ..], [(other_key, other_value), ..]) =
-            (left.peek_chunk(), right.peek_chunk())
-        {
-            // Both maps share the rest of this chunk, so skip it on both sides.
-            if std::ptr::eq(left.current, right.current) {
-                left.current = &[];
-                right.current = &[];
+        loop {
+            left.skip_shared_nodes(&mut right);
+            let ([(key, value), ..], [(other_key, other_value), ..]) =
+                (left.peek_leaf(), right.peek_leaf())
+            else {
+                break;
+            };
+            // One side had opened this shared leaf before the other reached it.
+            if std::ptr::eq(left.entries, right.entries) {
+                left.entries = &[];
+                right.entries = &[];
                 continue;
             }
             let order = K::cmp(key, other_key);
@@ -173,9 +361,13 @@ impl<K: Ord, V> SharedMap<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
-    /// Returns a chunk for changing it, after copying it if another map shares it.
-    fn edit_chunk(&mut self, chunk: usize) -> &mut Vec<(K, V)> {
-        Arc::make_mut(&mut Arc::make_mut(&mut self.chunks)[chunk])
+    /// The root for changing `key`, unless that is missing. Nothing is copied in vain.
+    fn edit_root<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut Node<K, V>>
+    where
+        K: Borrow<Q>,
+    {
+        self.get(key)?;
+        self.root.as_mut().map(Arc::make_mut)
     }
 
     /// The value of `key`, for changing it.
@@ -183,8 +375,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let (chunk, Ok(position)) = self.locate(key) else { return None };
-        Some(&mut self.edit_chunk(chunk)[position].1)
+        self.edit_root(key)?.get_mut(key)
     }
 
     /// Like [`Self::get_mut`], but inserts the default value for a missing key.
@@ -200,21 +391,13 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
 
     /// Sets the value of `key`, and returns the former one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        let (chunk, found) = self.locate(&key);
-        if self.is_empty() {
-            self.chunks = Arc::new(vec![Arc::default()]);
+        let root = self.root.get_or_insert_with(|| Arc::new(Node::Leaf(Vec::new())));
+        let (former, upper) = Arc::make_mut(root).insert(key, value);
+        if let Some(upper) = upper {
+            *root = Arc::new(Node::Branch(vec![root.clone(), Arc::new(upper)]));
         }
-        let entries = self.edit_chunk(chunk);
-        match found {
-            Ok(position) => return Some(std::mem::replace(&mut entries[position].1, value)),
-            Err(position) => entries.insert(position, (key, value)),
-        }
-        if entries.len() > CHUNK_ENTRIES_MAX {
-            let upper = entries.split_off(CHUNK_ENTRIES_MAX / 2);
-            Arc::make_mut(&mut self.chunks).insert(chunk + 1, Arc::new(upper));
-        }
-        self.len += 1;
-        None
+        self.len += usize::from(former.is_none());
+        former
     }
 
     /// Removes `key`, and returns its value.
@@ -222,13 +405,20 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let (chunk, Ok(position)) = self.locate(key) else { return None };
-        let (_, value) = self.edit_chunk(chunk).remove(position);
-        if self.chunks[chunk].is_empty() {
-            Arc::make_mut(&mut self.chunks).remove(chunk);
-        }
+        let value = self.edit_root(key)?.remove(key)?;
         self.len -= 1;
+        if self.len == 0 {
+            self.root = None;
+        }
         Some(value)
+    }
+
+    /// Inserts `value`, or removes `key` if there is none.
+    pub fn set(&mut self, key: K, value: Option<V>) {
+        match value {
+            Some(value) => self.insert(key, value),
+            None => self.remove(&key),
+        };
     }
 
     /// Removes the entries that fail `is_kept`.
@@ -241,13 +431,13 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         }
     }
 
-    /// All entries, for changing them. It copies each shared entry that it visits.
-    pub fn iter_mut<'m>(&'m mut self) -> EntriesMut<'m, K, V> {
-        let open: ChunkOpener<'m, K, V> = |chunk| {
-            let split: fn(&'m mut (K, V)) -> _ = |(key, value)| (&*key, value);
-            Arc::make_mut(chunk).iter_mut().map(split)
-        };
-        Arc::make_mut(&mut self.chunks).iter_mut().flat_map(open)
+    /// All entries, for changing them. The map then shares nothing with its clones.
+    pub fn iter_mut(&mut self) -> EntriesMut<'_, K, V> {
+        let mut all = Vec::with_capacity(self.len);
+        if let Some(root) = &mut self.root {
+            Arc::make_mut(root).collect_mut(&mut all);
+        }
+        all.into_iter()
     }
 
     /// The values of [`Self::iter_mut`].
@@ -257,9 +447,15 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 }
 
+impl<K, V> Clone for SharedMap<K, V> {
+    fn clone(&self) -> Self {
+        Self { root: self.root.clone(), len: self.len }
+    }
+}
+
 impl<K, V> Default for SharedMap<K, V> {
     fn default() -> Self {
-        Self { chunks: Arc::default(), len: 0 }
+        Self { root: None, len: 0 }
     }
 }
 
@@ -301,10 +497,11 @@ impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for SharedMap<K, V> {
 
 impl<K: Clone, V: Clone> IntoIterator for SharedMap<K, V> {
     type Item = (K, V);
-    type IntoIter = std::vec::IntoIter<(K, V)>;
+    type IntoIter = vec::IntoIter<(K, V)>;
 
     fn into_iter(self) -> Self::IntoIter {
-        self.chunks.iter().flat_map(|chunk| chunk.iter().cloned()).collect::<Vec<_>>().into_iter()
+        let entries = self.iter().map(|(key, value)| (key.clone(), value.clone()));
+        entries.collect::<Vec<_>>().into_iter()
     }
 }
 
@@ -334,15 +531,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_matches_a_btree_map_and_compares_only_the_changed_chunk() {
+    fn it_matches_a_btree_map_and_compares_only_the_changed_leaf() {
         let mut map = SharedMap::<u32, u32>::default();
         let mut expected = BTreeMap::new();
-        for step in 0..1_500_u32 {
-            // 211 is prime, so this visits all keys below it in a scattered order.
-            let key = step * 73 % 211;
+        for step in 0..4_000_u32 {
+            // 701 is prime, so this visits all keys below it in a scattered order.
+            let key = step * 73 % 701;
             let before = map.clone();
             // Alternate between filling the map and emptying it.
-            if (step / 300).is_multiple_of(2) {
+            if (step / 800).is_multiple_of(2) {
                 assert_eq!(map.insert(key, step), expected.insert(key, step));
             } else {
                 assert_eq!(map.remove(&key), expected.remove(&key));
@@ -357,7 +554,28 @@ mod tests {
                 old == new
             });
             assert!(different.into_iter().eq((before.get(&key) != map.get(&key)).then_some(&key)));
-            assert!(compared.get() <= CHUNK_ENTRIES_MAX);
+            assert!(compared.get() <= NODE_ITEMS_MAX);
+        }
+    }
+
+    #[test]
+    fn distant_versions_of_different_heights_are_compared_exactly() {
+        let mut versions = vec![SharedMap::<u32, u32>::default()];
+        for round in 1..12_u32 {
+            let mut map = versions[versions.len() - 1].clone();
+            for step in 0..round * round * 7 {
+                let key = (step * 389 + round * 97) % 1_999;
+                map.set(key, (!(key + round).is_multiple_of(5)).then_some(round));
+            }
+            versions.push(map);
+        }
+        for left in &versions {
+            for right in &versions {
+                let keys = left.keys().chain(right.keys());
+                let expected: BTreeSet<_> =
+                    keys.filter(|key| left.get(key) != right.get(key)).collect();
+                assert_eq!(left.list_differences(right, u32::eq), expected);
+            }
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::view::find_program;
 use super::{BACKEND_ROLE, SqlCatalog, SqlTable, SqlView, TriggerAction};
-use crate::base::{SqlResult, sqlstate};
+use crate::base::{SharedMap, SqlResult, sqlstate};
 use crate::syntax::tree::QualifiedName;
 
 /// A role that logs in, or whose objects a login has changed. Its code is not trusted, so it never
@@ -22,7 +22,7 @@ pub struct ConfinedRole {
 }
 
 /// The custom role that owns a relation or a type.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ObjectOwner {
     /// Its name.
     pub role: String,
@@ -31,14 +31,14 @@ pub struct ObjectOwner {
 }
 
 /// The data with which the interpreter limits login roles and their code.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct LoginCatalog {
     /// The confined roles, by name.
     pub roles: BTreeMap<String, Arc<ConfinedRole>>,
     /// The owner of each object that a custom role owns, by schema and then by object name.
-    pub owners: BTreeMap<String, BTreeMap<String, ObjectOwner>>,
+    pub owners: SharedMap<String, SharedMap<String, ObjectOwner>>,
     /// The roles that can call a function such as `nextval`, by sequence and function name.
-    pub sequence_grantees: BTreeMap<(String, String), BTreeSet<String>>,
+    pub sequence_grantees: SharedMap<(String, String), BTreeSet<String>>,
 }
 
 impl ConfinedRole {

@@ -246,7 +246,7 @@ impl SqlCatalog {
     /// Matches objects by name alone, in every schema, so it never misses one.
     fn list_reachable_names(&self, mentioned: &BTreeSet<String>) -> ReachableNames<'_> {
         let mut reachable = ReachableNames::default();
-        reachable.declared.extend(self.sequences.iter().map(|FullName { name, .. }| name.as_str()));
+        reachable.declared.extend(self.sequences.keys().map(|FullName { name, .. }| name.as_str()));
         let views = self.views.iter().map(|(key, view)| (key, &view.table));
         for (FullName { name, .. }, table) in self.tables.iter().chain(views) {
             if mentioned.contains(name) {

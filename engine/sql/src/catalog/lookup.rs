@@ -60,7 +60,7 @@ impl SqlCatalog {
         if let Some(table) = expand_search_path(name, path).find_map(|key| self.tables.get(&key)) {
             return Ok(table);
         }
-        if expand_search_path(name, path).any(|key| self.sequences.contains(&key)) {
+        if expand_search_path(name, path).any(|key| self.sequences.contains_key(&key)) {
             return Err(error!(
                 sqlstate::FEATURE_NOT_SUPPORTED,
                 "sequence \"{name}\" cannot be used as a table in a write or definition"
@@ -82,7 +82,8 @@ impl SqlCatalog {
         path: SearchPath<'_>,
     ) -> Option<(&Arc<SqlTable>, usize)> {
         expand_search_path(name, path).find_map(|key| {
-            self.tables.values().find_map(|table| Some((table, table.locate_partition(&key)?)))
+            let table = self.tables.get(self.partitions.get(&key)?)?;
+            Some((table, table.locate_partition(&key)?))
         })
     }
 
@@ -111,7 +112,7 @@ impl SqlCatalog {
         if expand_search_path(name, path).any(|key| self.tables.contains_key(&key)) {
             return None;
         }
-        expand_search_path(name, path).find(|key| self.sequences.contains(key))
+        expand_search_path(name, path).find(|key| self.sequences.contains_key(key))
     }
 
     /// The view `name`, unless a table precedes it on the path.
@@ -149,14 +150,14 @@ impl SqlCatalog {
                 let call = source.strip_prefix("nextval('").and_then(|it| it.strip_suffix("')"));
                 let Some(literal) = call else { return Ok(None) };
                 let name = QualifiedName::parse(&literal.replace("''", "'"))?;
-                expand_search_path(&name, path).find(|key| self.sequences.contains(key))
+                expand_search_path(&name, path).find(|key| self.sequences.contains_key(key))
             }
             _ if table.id_sequence.is_some() && find_id_column(table) == Some(column) => {
                 name_id_sequence(table)
             }
             // A `serial` column still owns its sequence after `DROP DEFAULT`.
             _ => Some(FullName::new(table.schema.clone(), format!("{}_{column}_seq", table.name)))
-                .filter(|key| self.sequences.contains(key)),
+                .filter(|key| self.sequences.contains_key(key)),
         };
         Ok(key)
     }
@@ -180,7 +181,7 @@ impl SqlCatalog {
 
     pub(crate) fn find_sequence(&self, name: &str, path: SearchPath<'_>) -> SqlResult<String> {
         let parsed = QualifiedName::parse(name)?;
-        let key = expand_search_path(&parsed, path).find(|key| self.sequences.contains(key));
+        let key = expand_search_path(&parsed, path).find(|key| self.sequences.contains_key(key));
         let key = key.or_else(|| {
             expand_search_path(&parsed, path).find_map(|key| self.find_renamed_counter(&key))
         });

@@ -85,7 +85,9 @@ pub struct SqlCatalog {
     pub(crate) domains: BTreeMap<FullName, Arc<SqlTable>>,
     /// All domains, with or without constraints.
     pub(crate) declared_domains: BTreeMap<FullName, DeclaredType>,
-    sequences: Arc<BTreeSet<FullName>>,
+    sequences: SharedMap<FullName, ()>,
+    /// The table of each partition.
+    partitions: SharedMap<FullName, FullName>,
     functions: SharedMap<FullName, Vec<Arc<SqlFunction>>>,
     /// By table ID. Each list is sorted by name, which is the firing order.
     triggers: SharedMap<u32, Vec<SqlTrigger>>,
@@ -103,7 +105,7 @@ pub struct SqlCatalog {
     /// The login roles and the owners of objects.
     pub logins: Arc<logins::LoginCatalog>,
     /// The roles with `USAGE`, by schema. A schema without an entry is open to every role.
-    pub(crate) schema_grantees: BTreeMap<String, BTreeSet<String>>,
+    pub(crate) schema_grantees: SharedMap<String, BTreeSet<String>>,
     /// The lowercase names of the settings whose database-wide values are unknown.
     pub(crate) database_settings: BTreeSet<String>,
     /// The database's default for `TimeZone`.
@@ -118,7 +120,7 @@ pub struct SqlCatalog {
     /// without an entry is open to every role.
     pub(crate) sequence_grantees: SharedMap<(String, String), BTreeSet<String>>,
     /// The pairs of a sequence and a function name that `service_role` cannot use.
-    pub(crate) service_sequence_denials: BTreeSet<(String, String)>,
+    pub(crate) service_sequence_denials: SharedMap<(String, String), ()>,
 }
 
 /// A trigger.
@@ -222,6 +224,9 @@ impl SqlCatalog {
     pub fn share_table(&mut self, table: Arc<SqlTable>) -> SqlResult<Arc<SqlTable>> {
         let key = table.full_name();
         self.add_type(&key.schema, &key.name, SqlType::Row(table.row_type.clone()))?;
+        for partition in &table.definition.partitions {
+            self.partitions.insert(FullName::new(&partition.schema, &partition.name), key.clone());
+        }
         self.tables.insert(key, table.clone());
         Ok(table)
     }
@@ -265,7 +270,30 @@ impl SqlCatalog {
 
     /// Forbids `service_role` to call `function` on the sequence `schema.name`.
     pub fn deny_sequence_to_service(&mut self, sequence: &str, function: &str) {
-        self.service_sequence_denials.insert((sequence.to_owned(), function.to_owned()));
+        self.service_sequence_denials.insert((sequence.to_owned(), function.to_owned()), ());
+    }
+
+    /// Undoes [`Self::restrict_sequence`] and [`Self::deny_sequence_to_service`].
+    pub fn forget_sequence_usage(&mut self, sequence: &str, function: &str) {
+        let key = (sequence.to_owned(), function.to_owned());
+        self.sequence_grantees.remove(&key);
+        self.service_sequence_denials.remove(&key);
+    }
+
+    /// The roles that can call `function` on the sequence `schema.name`. `None` if all can.
+    pub fn find_sequence_grantees(
+        &self,
+        sequence: &str,
+        function: &str,
+    ) -> Option<&BTreeSet<String>> {
+        self.sequence_grantees.get(&(sequence.to_owned(), function.to_owned()))
+    }
+
+    /// Whether `service_role` cannot call `nextval` on a sequence.
+    pub fn denies_next_value_to_service(&self, schema: &str, name: &str) -> bool {
+        let denials = &self.service_sequence_denials;
+        !denials.is_empty()
+            && denials.contains_key(&(format!("{schema}.{name}"), "nextval".to_owned()))
     }
 
     /// Gives `role` exactly the privileges of `grantees`.
@@ -325,10 +353,12 @@ impl SqlCatalog {
 
     /// Adds a sequence, whose state the host keeps.
     pub fn add_sequence(&mut self, schema: &str, name: &str) {
-        let key = FullName::new(schema, name);
-        if !self.sequences.contains(&key) {
-            Arc::make_mut(&mut self.sequences).insert(key);
-        }
+        self.sequences.insert(FullName::new(schema, name), ());
+    }
+
+    /// Removes a sequence.
+    pub fn remove_sequence(&mut self, schema: &str, name: &str) {
+        self.sequences.remove(&FullName::new(schema, name));
     }
 
     /// The table with this name.

@@ -40,9 +40,9 @@ impl SqlCatalog {
 
     /// Adds the tables whose partitions `facts` read or write.
     pub fn add_partitioned_tables(&self, facts: &mut CodeFacts) {
-        for table in self.tables.values().map(|table| &table.definition) {
+        for (partition, table) in &self.partitions {
             for names in [&mut facts.reads, &mut facts.writes] {
-                if table.partitions.iter().any(|it| has_name(names, &it.schema, &it.name)) {
+                if has_name(names, &partition.schema, &partition.name) {
                     let schema = Some(table.schema.clone());
                     names.insert(QualifiedName { schema, name: table.name.clone() });
                 }

@@ -120,12 +120,24 @@ impl SqlCatalog {
         })
     }
 
+    /// The IDs of the tables and views whose triggers differ from those in `other`.
+    pub fn list_retriggered(&self, other: &Self) -> Vec<u32> {
+        let ids = self.triggers.list_differences(&other.triggers, |left, right| {
+            let left = left.iter().map(|it| (it.source(), it.state));
+            left.eq(right.iter().map(|it| (it.source(), it.state)))
+        });
+        ids.into_iter().copied().collect()
+    }
+
     /// Removes `table` and its triggers, so that another version of it can be added.
     pub fn remove_table(&mut self, table: &SqlTable) {
         let key = table.full_name();
         self.tables.remove(&key);
         self.types.remove(&key);
         self.triggers.remove(&table.definition.id);
+        for partition in &table.definition.partitions {
+            self.partitions.remove(&FullName::new(&partition.schema, &partition.name));
+        }
         self.clear_plans();
         self.connection_paths = Arc::default();
     }

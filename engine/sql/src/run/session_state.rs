@@ -68,6 +68,9 @@ impl SessionState {
         current: &SqlCatalog,
         spool: Option<SpoolTarget<'_>>,
     ) -> SqlResult<()> {
+        if self.deferred_triggers.iter().all(|list| list.is_empty()) {
+            return Ok(());
+        }
         let tables: BTreeMap<_, _> =
             current.all_tables().map(|it| (it.definition.id, it)).collect();
         for list in &mut self.deferred_triggers {

@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::index::{SnapshotIndex, SnapshotSummary};
 
+use crate::catalog::CollectionProperty;
 use crate::catalog::sql::{RowLayout, compare_columns};
 use crate::catalog::{Catalog, is_system};
 use crate::document::input::{self, InputErrorKind, SystemCollection, fields_of};
@@ -349,7 +350,7 @@ impl SnapshotPins {
         index: &SnapshotIndex,
     ) -> Result<Self, Error> {
         let mut pins = Self::default();
-        for collection in catalog.iter() {
+        for collection in catalog.list_with(CollectionProperty::Restoring) {
             if let Some(restore) = collection.restore() {
                 pins.add(collection.id, restore.before);
                 pins.add(restore.source_id, restore.source_revision);

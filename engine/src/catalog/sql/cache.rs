@@ -5,18 +5,20 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use aerodb_proto::{Collection, Index, IndexState, Schema, SqlDefinitions};
+use aerodb_sql::base::SharedMap;
 use aerodb_sql::{SqlResult, SystemCatalog, contain_panics};
 use parking_lot::Mutex;
 
 use super::system::{CatalogSources, find_provider};
-use super::{BUCKETS_COLLECTION, OBJECTS_COLLECTION, SqlSchema};
+use super::{BUCKETS_COLLECTION, OBJECTS_COLLECTION, SchemaChange, SqlSchema};
 use crate::catalog::credential::{SESSIONS, USERS};
-use crate::catalog::is_system;
 use crate::catalog::policy::OwnerRole;
+use crate::catalog::{CollectionsById, is_system};
 
 /// A schema and what it was compiled from.
 pub(crate) struct CompiledSchema {
-    collections: Vec<Arc<Collection>>,
+    /// The results of [`extract_inputs`].
+    inputs: CollectionsById,
     definitions: Arc<SqlDefinitions>,
     pub(crate) schema: Arc<SqlSchema>,
     system: OnceLock<SqlResult<Arc<dyn SystemCatalog>>>,
@@ -25,6 +27,48 @@ pub(crate) struct CompiledSchema {
 }
 
 impl CompiledSchema {
+    fn new(inputs: CollectionsById, definitions: Arc<SqlDefinitions>, schema: SqlSchema) -> Self {
+        Self {
+            inputs,
+            definitions,
+            schema: Arc::new(schema),
+            system: OnceLock::new(),
+            roles: Mutex::default(),
+        }
+    }
+
+    fn compile(inputs: CollectionsById, definitions: &SqlDefinitions) -> Self {
+        let collections: Vec<_> = inputs.values().cloned().collect();
+        let schema = SqlSchema::compile(&collections, definitions, None);
+        Self::new(inputs, Arc::new(definitions.clone()), schema)
+    }
+
+    /// Compiles what differs from this schema, or returns it if nothing does. The leader's pending
+    /// catalog and the applied one thus share their schema, and the plans that are cached in it.
+    fn update(
+        self: &Arc<Self>,
+        wanted: &CollectionsById,
+        definitions: &SqlDefinitions,
+    ) -> Arc<Self> {
+        let mut inputs = self.inputs.clone();
+        let mut change = SchemaChange::default();
+        for &id in self.inputs.list_differences(wanted, is_same_input) {
+            inputs.set(id, wanted.get(&id).cloned());
+            change.removed.push(id);
+            change.added.extend(wanted.get(&id).cloned());
+        }
+        let stored = if *self.definitions != *definitions {
+            change.definitions = Some(definitions);
+            Arc::new(definitions.clone())
+        } else if change.removed.is_empty() {
+            return self.clone();
+        } else {
+            self.definitions.clone()
+        };
+        let schema = self.schema.update(&change, None);
+        Arc::new(Self::new(inputs, stored, schema))
+    }
+
     /// The content of `pg_catalog`. Like the schema, it is built once, at its first use.
     pub(crate) fn open_system_catalog(&self) -> SqlResult<Arc<dyn SystemCatalog>> {
         let describe = || contain_panics(|| find_provider()?.describe(&self.list_sources()));
@@ -44,9 +88,8 @@ impl CompiledSchema {
     }
 
     fn list_sources(&self) -> CatalogSources<'_> {
-        let collections = self.collections.iter().map(Arc::as_ref);
         CatalogSources {
-            collections: collections.filter(|it| !is_system(&it.name)).collect(),
+            collections: &self.inputs,
             definitions: &self.definitions,
             schema: &self.schema,
         }
@@ -57,64 +100,55 @@ impl CompiledSchema {
 #[derive(Clone, Default)]
 pub(crate) struct SchemaCache {
     current: OnceLock<Arc<CompiledSchema>>,
+    /// The inputs of the last ancestor of this catalog that was compiled.
+    earlier_inputs: CollectionsById,
+    /// The IDs of the collections that have changed since then.
+    changed: SharedMap<u32, ()>,
     /// The most recent compilation, shared by all versions of the catalog.
     latest: Arc<Mutex<Option<Arc<CompiledSchema>>>>,
 }
 
 impl SchemaCache {
-    /// Creates the cache for the next version of the catalog. It shares the last compilation.
-    pub(crate) fn create_successor(&self) -> Self {
-        Self { current: OnceLock::new(), latest: self.latest.clone() }
+    /// Records that the collection `id` was created or changed.
+    pub(crate) fn note_change(&mut self, id: u32) {
+        self.discard_current();
+        self.changed.insert(id, ());
     }
 
-    /// The parts of `collection` that compilation reads. The leader's pending catalog and the
-    /// applied one each have a copy of a collection, but get the same value from here.
-    pub(crate) fn share_inputs(&self, collection: &Collection) -> Option<Arc<Collection>> {
-        let inputs = extract_inputs(collection)?;
-        let latest = self.latest.lock();
-        let known = latest.iter().flat_map(|it| &it.collections).find(|it| it.id == inputs.id);
-        Some(known.filter(|known| ***known == inputs).cloned().unwrap_or_else(|| Arc::new(inputs)))
+    /// Records that the collection `id` was removed.
+    pub(crate) fn note_removal(&mut self, id: u32) {
+        self.discard_current();
+        self.changed.remove(&id);
+        self.earlier_inputs.remove(&id);
     }
 
-    /// The schema of `collections` and `definitions`, which must be the same for every call.
+    fn discard_current(&mut self) {
+        if let Some(compiled) = self.current.take() {
+            self.earlier_inputs = compiled.inputs.clone();
+            self.changed = SharedMap::default();
+        }
+    }
+
+    /// The schema of `collections` and `definitions`, which must be those of this cache's catalog.
     pub(crate) fn load<'c>(
         &self,
-        collections: impl Iterator<Item = Arc<Collection>>,
+        collections: &CollectionsById,
         definitions: impl FnOnce() -> Option<&'c SqlDefinitions>,
     ) -> &Arc<CompiledSchema> {
         self.current.get_or_init(|| {
-            let collections: Vec<_> = collections.collect();
+            let mut inputs = self.earlier_inputs.clone();
+            for id in self.changed.keys() {
+                inputs
+                    .set(*id, collections.get(id).and_then(|it| extract_inputs(it)).map(Arc::new));
+            }
             let empty = SqlDefinitions::default();
             let definitions = definitions().unwrap_or(&empty);
             let mut latest = self.latest.lock();
-            let mut replaced = None;
-            if let Some(latest) = &*latest
-                && latest.collections.iter().map(|it| it.id).eq(collections.iter().map(|it| it.id))
-                && *latest.definitions == *definitions
-            {
-                let pairs = latest.collections.iter().zip(&collections);
-                let changed = pairs.filter(|(old, new)| !is_same_input(old, new));
-                let changed: Vec<_> = changed.map(|(_, new)| new.clone()).collect();
-                if changed.is_empty() {
-                    return latest.clone();
-                }
-                replaced =
-                    latest.schema.replace_tables(&changed).zip(Some(latest.definitions.clone()));
-            }
-            let (schema, definitions) = replaced.unwrap_or_else(|| {
-                let previous = latest.as_ref().map(|latest| &*latest.schema);
-                let schema = SqlSchema::compile(&collections, definitions, previous);
-                (schema, Arc::new(definitions.clone()))
-            });
-            let schema = Arc::new(schema);
-            let compiled = CompiledSchema {
-                collections,
-                definitions,
-                schema,
-                system: OnceLock::new(),
-                roles: Mutex::default(),
+            let compiled = match &*latest {
+                Some(latest) => latest.update(&inputs, definitions),
+                None => Arc::new(CompiledSchema::compile(inputs, definitions)),
             };
-            latest.insert(Arc::new(compiled)).clone()
+            latest.insert(compiled).clone()
         })
     }
 }

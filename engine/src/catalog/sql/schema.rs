@@ -6,7 +6,7 @@
 //! Compiling never fails. A definition that does not compile is reported as a problem and kept, so
 //! that it is stored again unchanged until a statement replaces or drops it.
 
-mod replacement;
+mod layers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -21,11 +21,15 @@ use aerodb_sql::{
     SqlStatement, SqlTable, SqlType, TriggerState, ViewDefinition,
 };
 
+pub use self::layers::SchemaChange;
+use self::layers::SchemaLayers;
 use super::cache::is_same_input;
+use super::logins;
 use super::request_use::{is_request_read, is_request_read_by_table};
 use super::sequence_limits::{list_owned_bounds, list_standalone_bounds};
 use super::service_views::{SERVICE_VIEWS, describe_view};
 use super::stored_trigger::StoredTrigger;
+use super::table_access::find_own_access;
 use super::tables::{MappedTable, TableDraft, TableKind};
 use crate::catalog::is_system;
 use crate::catalog::policy::OwnerRole;
@@ -73,26 +77,34 @@ fn find_default_zone(definitions: &SqlDefinitions) -> Option<&str> {
     })
 }
 
-type ParsedStatements = BTreeMap<Arc<str>, SqlResult<Arc<SqlStatement>>>;
+type ParsedStatements = SharedMap<Arc<str>, SqlResult<Arc<SqlStatement>>>;
 
 /// Tables, types, sequences, functions and triggers, ready to run.
 #[derive(Clone, Debug, Default)]
 pub struct SqlSchema {
     catalog: SqlCatalog,
-    tables: BTreeMap<u32, Arc<MappedTable>>,
+    tables: SharedMap<u32, Arc<MappedTable>>,
+    /// The IDs of the service views among `tables`, in ascending order.
+    service_views: Vec<u32>,
+    /// The ID of each user collection, by its name.
+    collection_ids: SharedMap<String, u32>,
+    /// The ID of the table whose counter stands for each sequence `schema.name`.
+    counter_tables: SharedMap<String, u32>,
+    /// What this schema was compiled from. Absent in an empty schema and in the lower layer.
+    layers: Option<Arc<SchemaLayers>>,
     /// What each valid table of a user collection was compiled from.
     table_inputs: SharedMap<u32, Arc<Collection>>,
     /// The definitions that [`Self::definitions`] returns as they are. Functions and triggers are
     /// left out, because it takes their current versions from `catalog`.
-    stored: SqlDefinitions,
+    stored: Arc<SqlDefinitions>,
     /// The API settings of `stored`, or the defaults.
     api_settings: aerodb_proto::SqlApiSettings,
     /// By `schema.name`.
-    sequences: BTreeMap<String, SqlSequence>,
+    sequences: SharedMap<String, SqlSequence>,
     /// The implied bounds of the sequences that no column owns, by `schema.name`.
-    standalone_bounds: BTreeMap<String, SqlSequenceBounds>,
-    /// Those of the other sequences. Computed at first use.
-    owned_bounds: OnceLock<BTreeMap<String, SqlSequenceBounds>>,
+    standalone_bounds: SharedMap<String, SqlSequenceBounds>,
+    /// Those of the other sequences.
+    owned_bounds: SharedMap<String, SqlSequenceBounds>,
     /// Parsed statements by their source, which the next compilation reuses.
     parsed: ParsedStatements,
     /// The number of composite types that were added after the tables, which they can contain.
@@ -109,60 +121,74 @@ pub struct SqlSchema {
 }
 
 impl SqlSchema {
-    /// Compiles `definitions` and the tables of `collections`. Statements and tables that
-    /// `previous` has too are not parsed again.
-    pub fn compile(
-        collections: &[Arc<Collection>],
+    /// Adds the shared settings and types, the service views, and the tables of `collections`,
+    /// which it sorts.
+    fn add_types_and_tables(
+        &mut self,
+        collections: &mut [Arc<Collection>],
         definitions: &SqlDefinitions,
         previous: Option<&Self>,
-    ) -> Self {
-        let mut collections: Vec<_> = collections.iter().collect();
+    ) {
         // If names collide, a table that SQL defined keeps its name, and then the older one.
-        collections
-            .sort_by_cached_key(|collection| (collection.sql_table.is_none(), collection.id));
-        let mut schema = Self::default();
+        collections.sort_by_key(|collection| (collection.sql_table.is_none(), collection.id));
         let previous_catalog = previous.map(Self::catalog);
-        schema.add_settings_and_basic_objects(definitions);
+        self.add_settings_and_basic_objects(definitions);
         // Composite types that do not resolve yet are retried after the tables have been added.
         let unresolved_composites = super::named_types::add_early_composites(
-            &mut schema.catalog,
+            &mut self.catalog,
             definitions,
             previous_catalog,
         );
-        schema.late_composite_count = unresolved_composites.len();
-        schema.problems.extend(super::named_types::add_domains(&mut schema.catalog, definitions));
-        let referrers = list_service_referrers(&collections);
+        self.late_composite_count = unresolved_composites.len();
+        self.problems.extend(super::named_types::add_domains(&mut self.catalog, definitions));
+        let referrers = list_service_referrers(collections);
         let (services, collections): (Vec<_>, Vec<_>) =
-            collections.into_iter().partition(|it| is_system(&it.name));
-        schema.catalog.has_listeners =
+            collections.iter().partition(|it| is_system(&it.name));
+        self.catalog.has_listeners =
             services.iter().any(|it| it.name == super::SQL_NOTIFICATIONS.name);
         for (position, (kind, _, _, name)) in SERVICE_VIEWS.into_iter().enumerate() {
             let collection = services.iter().copied().find(|it| it.name == name).map(Arc::as_ref);
             let mut view = describe_view(position, collection);
             view.referenced_by = referrers.get(name).cloned().unwrap_or_default();
-            // This cannot fail: only an enum could have taken the name, and enums with the name of
-            // a service view were refused above.
-            let _ = schema.add_table(view, (name, kind), None, previous);
+            let id = view.table.id;
+            // Only a table of the lower layer can have taken the name, because enums with the name
+            // of a service view were refused above.
+            match self.add_table(view, (name, kind), None, previous) {
+                Ok(()) => self.service_views.push(id),
+                Err(error) => {
+                    self.problems
+                        .push(DefinitionProblem { object: format!("table {name}"), error });
+                }
+            }
         }
-        for collection in &collections {
-            schema.add_collection(collection, previous);
+        self.service_views.sort_unstable();
+        for collection in collections {
+            self.add_collection(collection, previous);
         }
         let problems = super::named_types::add_late_composites(
-            &mut schema.catalog,
+            &mut self.catalog,
             unresolved_composites,
             previous_catalog,
         );
-        schema.problems.extend(problems);
-        schema.add_functions_and_views(definitions, previous);
-        for collection in &collections {
-            schema.add_triggers(collection, previous);
+        self.problems.extend(problems);
+    }
+
+    /// Adds the functions, views and shared triggers, and the triggers of `collections`.
+    fn add_code(
+        &mut self,
+        collections: &[Arc<Collection>],
+        definitions: &SqlDefinitions,
+        previous: Option<&Self>,
+    ) {
+        self.add_functions_and_views(definitions, previous);
+        for collection in collections.iter().filter(|it| !is_system(&it.name)) {
+            self.add_triggers(collection, previous);
         }
         for StoredTrigger { source, state } in StoredTrigger::decode_shared(definitions) {
-            schema.add_statement(&source, StatementOwner::Services(state), previous);
+            self.add_statement(&source, StatementOwner::Services(state), previous);
         }
-        schema.catalog.reset_default_grantees();
-        schema.update_trigger_failures();
-        schema
+        self.catalog.reset_default_grantees();
+        self.update_trigger_failures();
     }
 
     /// Whether any definition can read an HTTP request setting, such as `request.headers`. Reads
@@ -209,12 +235,18 @@ impl SqlSchema {
         &self.api_settings
     }
 
+    /// Registers the settings on which every table depends.
+    fn add_table_settings(&mut self, definitions: &SqlDefinitions) {
+        self.api_settings = definitions.api_settings.clone().unwrap_or_default();
+        self.catalog.set_extensions(&definitions.extensions);
+    }
+
     /// Registers what tables can depend on: settings, extensions, roles, privileges, enums and
     /// sequences.
     fn add_settings_and_basic_objects(&mut self, definitions: &SqlDefinitions) {
-        self.api_settings = definitions.api_settings.clone().unwrap_or_default();
+        self.add_table_settings(definitions);
         self.standalone_bounds = list_standalone_bounds(definitions).collect();
-        self.stored = SqlDefinitions {
+        self.stored = Arc::new(SqlDefinitions {
             enums: definitions.enums.clone(),
             statement_timeouts_ms: definitions.statement_timeouts_ms.clone(),
             parameter_defaults: definitions.parameter_defaults.clone(),
@@ -230,14 +262,13 @@ impl SqlSchema {
             extensions: definitions.extensions.clone(),
             views: definitions.views.clone(),
             ..SqlDefinitions::default()
-        };
+        });
         if let Some(name) = find_default_zone(definitions) {
             self.catalog.set_default_zone(aerodb_sql::SessionZone::of_connection(name));
         }
         for name in &definitions.database_settings {
             self.catalog.add_database_setting(name);
         }
-        self.catalog.set_extensions(&definitions.extensions);
         for role in &definitions.roles {
             self.catalog.add_role(&role.name, &role.grantees);
         }
@@ -245,17 +276,12 @@ impl SqlSchema {
         let created = declared.iter().flat_map(|it| &it.roles).filter(|role| role.is_created);
         self.catalog.created_roles = created.map(|role| role.name.clone()).collect();
         if let Some(access) = &definitions.login_access {
-            self.catalog.logins = Arc::new(super::logins::compile_logins(access));
+            logins::add_logins(Arc::make_mut(&mut self.catalog.logins), access);
         }
         for role in &definitions.owner_roles {
             self.owner_roles.insert(role.name.clone(), Arc::new(OwnerRole::new(role.clone())));
         }
-        for usage in &definitions.sequence_usage {
-            self.catalog.restrict_sequence(&usage.sequence, &usage.function, &usage.grantees);
-            if usage.is_denied_to_service {
-                self.catalog.deny_sequence_to_service(&usage.sequence, &usage.function);
-            }
-        }
+        logins::restrict_sequences(&mut self.catalog, &definitions.sequence_usage);
         for usage in &definitions.schemas {
             self.catalog.restrict_schema(&usage.schema, &usage.grantees);
         }
@@ -306,11 +332,37 @@ impl SqlSchema {
         mapped.is_internal =
             mapped.table.definition.schema != "public" || self.api_settings.hides_public;
         mapped.column_failure = column_failure;
+        self.register_table(Arc::new(mapped));
+        Ok(())
+    }
+
+    /// Lists a table that `catalog` already has.
+    fn register_table(&mut self, mapped: Arc<MappedTable>) {
         if let Some((schema, name)) = mapped.id_sequence() {
             self.catalog.add_sequence(schema, name);
+            self.counter_tables.insert(format!("{schema}.{name}"), mapped.id());
         }
-        self.tables.insert(mapped.id(), Arc::new(mapped));
-        Ok(())
+        if mapped.kind == TableKind::Collection {
+            self.collection_ids.insert(mapped.collection.clone(), mapped.id());
+        }
+        self.tables.insert(mapped.id(), mapped);
+    }
+
+    /// Removes a valid table of a user collection, with its triggers.
+    fn remove_collection(&mut self, id: u32) -> Option<()> {
+        let input = self.table_inputs.remove(&id)?;
+        let mapped = self.tables.remove(&id)?;
+        self.catalog.remove_table(&mapped.table);
+        self.collection_ids.remove(&mapped.collection);
+        if let Some((schema, name)) = mapped.id_sequence() {
+            self.catalog.remove_sequence(schema, name);
+            self.counter_tables.remove(&format!("{schema}.{name}"));
+        }
+        for (name, _) in input.sql_table.iter().flat_map(|table| list_owned_bounds(table)) {
+            self.owned_bounds.remove(&name);
+        }
+        logins::remove_table_access(&mut self.catalog, find_own_access(&input)?);
+        Some(())
     }
 
     /// Registers the table of `previous`, if neither the collection nor its types have changed.
@@ -333,25 +385,35 @@ impl SqlSchema {
             }
         }
         self.catalog.share_table(mapped.table.clone()).ok()?;
-        if let Some((schema, name)) = mapped.id_sequence() {
-            self.catalog.add_sequence(schema, name);
-        }
-        self.tables.insert(collection.id, mapped.clone());
-        self.table_inputs.insert(collection.id, collection.clone());
+        self.register_table(mapped.clone());
         Some(())
     }
 
+    /// Adds the table of a user collection, or fails without changing anything.
+    fn try_add_collection(
+        &mut self,
+        collection: &Arc<Collection>,
+        previous: Option<&Self>,
+    ) -> SqlResult<()> {
+        if previous.and_then(|previous| self.share_collection(collection, previous)).is_none() {
+            let draft = TableDraft::describe(collection, &self.catalog)?;
+            self.add_table(draft, (&collection.name, TableKind::Collection), None, previous)?;
+        }
+        self.table_inputs.insert(collection.id, collection.clone());
+        self.owned_bounds.extend(collection.sql_table.iter().flat_map(|it| list_owned_bounds(it)));
+        if let Some(access) = find_own_access(collection) {
+            logins::add_table_access(&mut self.catalog, access);
+        }
+        Ok(())
+    }
+
     fn add_collection(&mut self, collection: &Arc<Collection>, previous: Option<&Self>) {
-        if previous.and_then(|previous| self.share_collection(collection, previous)).is_some() {
-            return;
+        let Err(error) = self.try_add_collection(collection, previous) else { return };
+        // Its sequences can still exist, and must stay restricted.
+        if let Some(access) = find_own_access(collection) {
+            logins::add_table_access(&mut self.catalog, access);
         }
         let target = (collection.name.as_str(), TableKind::Collection);
-        let added = TableDraft::describe(collection, &self.catalog)
-            .and_then(|draft| self.add_table(draft, target, None, previous));
-        let Err(error) = added else {
-            self.table_inputs.insert(collection.id, collection.clone());
-            return;
-        };
         // Register a placeholder table, which refuses reads and writes with this error.
         let placeholder = TableDraft::describe_schemaless(collection);
         if self.add_table(placeholder, target, Some(error.clone()), None).is_err() {
@@ -440,7 +502,7 @@ impl SqlSchema {
     /// When its query is invalid, or its name is taken.
     pub fn add_view(&mut self, view: &SqlViewSource) -> SqlResult<()> {
         self.compile_view(view, None)?;
-        self.stored.views.push(view.clone());
+        Arc::make_mut(&mut self.stored).views.push(view.clone());
         Ok(())
     }
 
@@ -511,7 +573,10 @@ impl SqlSchema {
 
     /// Updates each table's `trigger_failure`, which blocks writes while a trigger is broken.
     fn update_trigger_failures(&mut self) {
-        for table in self.tables.values_mut() {
+        // The tables of the lower layer have no triggers.
+        let dependent = self.layers.iter().flat_map(|layers| layers.dependent.keys());
+        for id in dependent.chain(&self.service_views) {
+            let Some(table) = self.tables.get(id) else { continue };
             let definition = &table.table.definition;
             let is_on_table = |broken: &&BrokenStatement| match (&broken.owner, &broken.name) {
                 (StatementOwner::Function(_), _) => false,
@@ -524,7 +589,9 @@ impl SqlSchema {
                 }
             };
             let failure = self.broken.iter().find(is_on_table).map(|it| it.problem.error.clone());
-            if failure != table.trigger_failure {
+            if failure != table.trigger_failure
+                && let Some(table) = self.tables.get_mut(id)
+            {
                 Arc::make_mut(table).trigger_failure = failure;
             }
         }
@@ -617,7 +684,7 @@ impl SqlSchema {
 
     /// The definitions to store.
     pub fn definitions(&self) -> SqlDefinitions {
-        let mut definitions = self.stored.clone();
+        let mut definitions = SqlDefinitions::clone(&self.stored);
         definitions.functions.extend(self.catalog.functions().map(|function| SqlFunctionSource {
             source: function.source().to_owned(),
             grantees: function.grantees().iter().cloned().collect(),
@@ -631,7 +698,7 @@ impl SqlSchema {
             TableKind::AuthFactors,
             TableKind::AuthSessions,
         ] {
-            let views = self.tables().filter(|table| table.kind == kind);
+            let views = self.list_service_views().filter(|table| table.kind == kind);
             triggers.extend(views.flat_map(|view| self.list_triggers(view)));
         }
         let view_triggers =
@@ -655,7 +722,7 @@ impl SqlSchema {
 
     /// The triggers to store with a user collection.
     pub fn list_stored_triggers(&self, collection: &str) -> Vec<StoredTrigger> {
-        let Some(table) = self.tables().find(|table| table.collection == collection) else {
+        let Some(table) = self.find_table(collection) else {
             return Vec::new();
         };
         let mut triggers = self.list_triggers(table);
@@ -684,6 +751,37 @@ impl SqlSchema {
         self.tables.get(&id)
     }
 
+    /// The table of the user collection `name`.
+    pub fn find_table(&self, collection: &str) -> Option<&Arc<MappedTable>> {
+        self.table(*self.collection_ids.get(collection)?)
+    }
+
+    /// The table whose ID counter SQL sees as the sequence `schema.name`.
+    pub(crate) fn find_counter_table(&self, qualified: &str) -> Option<&Arc<MappedTable>> {
+        self.table(*self.counter_tables.get(qualified)?)
+    }
+
+    /// The views of system collections.
+    pub fn list_service_views(&self) -> impl Iterator<Item = &Arc<MappedTable>> {
+        self.service_views.iter().filter_map(|id| self.table(*id))
+    }
+
+    /// The view of a system collection that has this kind.
+    pub fn find_service_view(&self, kind: TableKind) -> Option<&Arc<MappedTable>> {
+        self.list_service_views().find(|view| view.kind == kind)
+    }
+
+    /// The user collections whose triggers may differ from those of `other`.
+    pub fn list_retriggered(&self, other: &Self) -> BTreeSet<&str> {
+        let changed = self.catalog.list_retriggered(&other.catalog).into_iter();
+        let broken = self.broken.iter().chain(&other.broken).filter_map(|it| match it.owner {
+            StatementOwner::Collection(id, _) => Some(id),
+            StatementOwner::Function(_) | StatementOwner::Services(_) => None,
+        });
+        let tables = changed.chain(broken).filter_map(|id| self.table(id));
+        tables.filter(|it| it.kind == TableKind::Collection).map(|it| &*it.collection).collect()
+    }
+
     /// Finds the mapping of a table that the interpreter passed to its host.
     ///
     /// # Errors
@@ -702,11 +800,7 @@ impl SqlSchema {
 
     /// The bounds of the sequence or ID counter `schema.name` that apply unless it stores any.
     pub(crate) fn find_implied_bounds(&self, qualified: &str) -> Option<SqlSequenceBounds> {
-        let owned = self.owned_bounds.get_or_init(|| {
-            let tables = self.table_inputs.values().filter_map(|it| it.sql_table.as_deref());
-            tables.flat_map(list_owned_bounds).collect()
-        });
-        owned.get(qualified).or_else(|| self.standalone_bounds.get(qualified)).copied()
+        self.owned_bounds.get(qualified).or_else(|| self.standalone_bounds.get(qualified)).copied()
     }
 
     /// The maximum of those bounds, if it is below that of `bigint`.
@@ -734,8 +828,7 @@ impl SqlSchema {
 
     /// Returns the views `auth.identities` and `auth.mfa_factors`, omitting any without triggers.
     pub(crate) fn list_user_views_with_triggers(&self) -> impl Iterator<Item = &Arc<MappedTable>> {
-        // Search only the end of the map: these service views have synthetic IDs near `u32::MAX`.
-        let views = self.tables.values().rev().take(SERVICE_VIEWS.len());
+        let views = self.list_service_views();
         views.filter(|it| it.kind.is_part_of_user() && !self.catalog.triggers(&it.table).is_empty())
     }
 
@@ -800,15 +893,18 @@ impl SqlSchema {
     }
 }
 
+/// The system collection of each foreign key that `collection` has to one.
+fn list_service_keys(collection: &Collection) -> impl Iterator<Item = &str> {
+    let keys = collection.sql_table.iter().flat_map(|table| &table.foreign_keys);
+    keys.map(|key| key.collection.as_str()).filter(|target| is_system(target))
+}
+
 /// The tables that have a foreign key to each system collection.
-fn list_service_referrers<'c>(
-    collections: &[&'c Arc<Collection>],
-) -> BTreeMap<&'c str, Vec<String>> {
+fn list_service_referrers(collections: &[Arc<Collection>]) -> BTreeMap<&str, Vec<String>> {
     let mut referrers = BTreeMap::<_, Vec<_>>::new();
-    for &collection in collections {
-        let keys = collection.sql_table.iter().flat_map(|table| &table.foreign_keys);
-        for key in keys.filter(|key| is_system(&key.collection)) {
-            referrers.entry(key.collection.as_str()).or_default().push(collection.name.clone());
+    for collection in collections {
+        for target in list_service_keys(collection) {
+            referrers.entry(target).or_default().push(collection.name.clone());
         }
     }
     referrers.values_mut().for_each(Vec::dedup);

@@ -3,17 +3,18 @@
 
 use std::sync::{Arc, OnceLock};
 
-use aerodb_proto::{Collection, SqlDefinitions, SqlOwnerRole};
+use aerodb_proto::{SqlDefinitions, SqlOwnerRole};
 use aerodb_sql::catalog::system::{SystemLibrary, install_library};
 use aerodb_sql::{SqlResult, SystemCatalog};
 
 use super::SqlSchema;
 use super::errors::unsupported;
+use crate::catalog::CollectionsById;
 
 /// One version of the definitions.
 pub struct CatalogSources<'s> {
-    /// The user collections, with only the fields that SQL reads.
-    pub collections: Vec<&'s Collection>,
+    /// The user collections and those of service views, with only the fields that SQL reads.
+    pub collections: &'s CollectionsById,
     /// The definitions that belong to no collection.
     pub definitions: &'s SqlDefinitions,
     /// Their compiled form.

@@ -7,6 +7,7 @@ use proto::{Collection, Effect, effect::Kind, outcome};
 
 use super::schema;
 use crate::base::limits::Limits;
+use crate::catalog::CollectionProperty;
 use crate::catalog::{API_KEYS, API_KEYS_NAME, index_replacements, is_system};
 use crate::decide::base::error::{DecideError, collection_not_found};
 use crate::decide::base::{CommitStamp, OperationDecision, refusal};
@@ -28,11 +29,7 @@ pub(in crate::decide) fn create(
         return Err(refusal("collection_exists", detail).into());
     }
     // The name is reserved for a collection that is being restored.
-    if overlay
-        .catalog()
-        .iter()
-        .any(|found| found.restore().is_some_and(|restore| restore.name == create.name))
-    {
+    if overlay.catalog().list_restores().any(|restore| restore.name == create.name) {
         return Err(crate::decide::base::error::refuse_during_restore(&create.name).into());
     }
     check_collection_limit(overlay, limits)?;
@@ -89,8 +86,9 @@ pub(in crate::decide) fn check_collection_limit(
     limits: &Limits,
 ) -> Result<(), proto::Refusal> {
     let (max, catalog) = (limits.collections_max, overlay.catalog());
-    let dropped = catalog.iter().filter(|found| found.dropped().is_some()).count();
-    let live = catalog.iter().filter(|it| it.dropped().is_none() && !is_system(&it.name)).count();
+    let dropped = catalog.count_with(CollectionProperty::Dropped);
+    // Dropped collections have system names.
+    let live = catalog.len() - catalog.count_with(CollectionProperty::System);
     let detail = if live >= max {
         format!("the cluster has reached the limit of {max} collections: drop one first")
     } else if dropped >= max {

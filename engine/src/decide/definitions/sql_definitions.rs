@@ -53,7 +53,7 @@ pub(in crate::decide) fn check_revision(
     overlay: &Overlay,
     change: &ChangeSql,
 ) -> Result<(), DecideError> {
-    if overlay.catalog().iter().any(|it| it.restore().is_some_and(|it| it.definitions.is_some())) {
+    if overlay.catalog().list_restores().any(|it| it.definitions.is_some()) {
         let detail = "a restore is changing the SQL definitions: retry when it has finished";
         return Err(refusal("restoring", detail).into());
     }
@@ -231,6 +231,7 @@ pub(in crate::decide) fn remove_typed_records(table: &mut proto::SqlTableSchema)
     table.declaration = None;
     table.identities.clear();
     table.translation = None;
+    table.access = None;
 }
 
 fn check_typed_size(bytes: usize) -> Result<(), proto::Refusal> {
@@ -269,6 +270,9 @@ fn change_table(
     if has_displaced_column(&untyped) {
         let what = "A table with similar column names, such as `name` and `_name`,";
         overlay.require_level(proto::FEATURE_LEVEL_12, what)?;
+    }
+    if untyped.access.is_some() {
+        overlay.require_level(proto::FEATURE_LEVEL_12, "A table's own record of its access")?;
     }
     let total_bytes = untyped.encoded_len();
     remove_typed_records(&mut untyped);

@@ -106,8 +106,10 @@ pub(super) fn complete_builds(
     validation: RowValidation,
 ) -> Result<(), DecideError> {
     writer.overlay.check_marked_definitions()?;
-    let tables = writer.overlay.catalog().iter().filter(|table| !is_system(&table.name));
-    for id in tables.map(|table| table.id).collect::<Vec<_>>() {
+    let changed = writer.overlay.catalog().list_unshared(writer.overlay.decided_catalog());
+    let mut tables: Vec<_> = changed.filter(|table| !is_system(&table.name)).cloned().collect();
+    tables.sort_by(|a, b| a.name.cmp(&b.name));
+    for id in tables.into_iter().map(|table| table.id) {
         // A new schema can start the replacement of indexes, which the second round builds.
         for _ in 0..2 {
             complete_table(writer, id, validation)?;

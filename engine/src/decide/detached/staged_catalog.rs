@@ -47,11 +47,11 @@ impl StagedCatalog {
         let catalog = overlay.take_staged_catalog()?;
         let mut changed = Vec::new();
         let mut dropped = Vec::new();
-        for before in overlay.decided_catalog().iter() {
+        for before in overlay.decided_catalog().list_unshared(&catalog) {
             let after = catalog.by_id(before.id);
             if before.dropped().is_none() && after.is_none_or(|it| it.dropped().is_some()) {
                 dropped.push(before.clone());
-            } else if after.is_some_and(|after| !Arc::ptr_eq(before, after)) {
+            } else if after.is_some() {
                 changed.push(before.clone());
             }
         }
@@ -185,10 +185,8 @@ pub(in crate::decide) fn restamp_staged(
     from: CommitStamp,
     to: CommitStamp,
 ) -> Result<(), DecideError> {
-    let is_changed = |record: &&Arc<Collection>| {
-        overlay.decided_catalog().by_id(record.id).is_none_or(|it| !Arc::ptr_eq(it, record))
-    };
-    let changed: Vec<_> = overlay.catalog().iter().filter(is_changed).cloned().collect();
+    let changed: Vec<_> =
+        overlay.catalog().list_unshared(overlay.decided_catalog()).cloned().collect();
     for record in changed {
         let record = restamp(&record, &overlay.hidden, from, to);
         overlay.catalog_mut().insert(record)?;

@@ -60,7 +60,7 @@ pub(in crate::decide) fn begin(
     writer: &mut OverlayWriter<'_>,
     begin: &proto::BeginRestore,
 ) -> Result<OperationDecision, DecideError> {
-    if writer.overlay.catalog().iter().any(|found| found.restore().is_some()) {
+    if writer.overlay.catalog().list_restores().next().is_some() {
         let detail = "another restore is in progress: retry when it has finished";
         return Err(refusal("restoring", detail).into());
     }

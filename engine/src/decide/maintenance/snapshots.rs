@@ -9,7 +9,6 @@
 //! (`garbage_collection.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use aerodb_proto as proto;
 use prost::Message;
@@ -19,6 +18,7 @@ use proto::{Collection, Effect, NewDocument};
 use super::restore_sql;
 use crate::base::time::rfc3339;
 use crate::catalog::Catalog;
+use crate::catalog::CollectionProperty;
 use crate::catalog::credential::Principal;
 use crate::catalog::snapshots::{
     FILE_COLLECTIONS, NamedSnapshot, RESTORES, RestoreJob, SNAPSHOTS, SnapshotCollection,
@@ -177,7 +177,7 @@ pub(in crate::decide) fn list_pins(
 ) -> Result<Vec<u64>, DecideError> {
     let mut snapshots = list_snapshots(overlay)?;
     snapshots.retain(|snapshot| snapshot.collections.iter().any(|it| it.id == collection));
-    let restores = overlay.catalog().iter().filter_map(|found| found.restore());
+    let restores = overlay.catalog().list_restores();
     let sources = restores.filter(|it| it.source_id == collection).map(|it| it.source_revision);
     let pins =
         snapshots.iter().map(|it| overlay.catalog().stable_revision(collection, it.revision));
@@ -411,10 +411,8 @@ pub(in crate::decide) fn drop_unless_needed(
 ) -> Result<Vec<Effect>, DecideError> {
     // The new snapshot may have evicted one that retained other collections. Purge them here,
     // because collections can be dropped faster than the leader's upkeep finds them.
-    let is_left_over = |found: &&Arc<Collection>| {
-        found.dropped().is_some() && found.restore().is_none() && !needed.contains(&found.id)
-    };
-    let left_over = writer.overlay.catalog().iter().filter(is_left_over);
+    let dropped = writer.overlay.catalog().list_with(CollectionProperty::Dropped);
+    let left_over = dropped.filter(|it| it.restore().is_none() && !needed.contains(&it.id));
     let left_over: Vec<_> = left_over.take(PURGED_MAX).cloned().collect();
     let mut effects: Vec<Effect> =
         left_over.iter().map(|found| remove_collection(writer.overlay, found)).collect();
@@ -430,7 +428,7 @@ pub(in crate::decide) fn drop_unless_needed(
 pub(in crate::decide) fn needed_collections(
     overlay: &Overlay,
 ) -> Result<BTreeSet<u32>, DecideError> {
-    let restores = overlay.catalog().iter().filter_map(|found| found.restore());
+    let restores = overlay.catalog().list_restores();
     let mut needed: BTreeSet<u32> = restores.map(|restore| restore.source_id).collect();
     for snapshot in list_snapshots(overlay)? {
         needed.extend(snapshot.collections.iter().map(|covered| covered.id));

@@ -22,7 +22,7 @@ pub(in crate::decide) fn advance_watermarks(
 ) -> Result<OperationDecision, DecideError> {
     let mut effects = Vec::new();
     for mark in &marks.watermarks {
-        let known = overlay.catalog().iter().any(|collection| collection.id == mark.collection_id);
+        let known = overlay.catalog().by_id(mark.collection_id).is_some();
         if !known || mark.revision >= stamp.revision {
             continue;
         }

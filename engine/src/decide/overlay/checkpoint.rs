@@ -14,6 +14,9 @@ use crate::catalog::Catalog;
 /// The memory that is counted for a document or a logged write, besides its body.
 pub(super) const RECORD_BYTES: usize = 256;
 
+/// The estimated memory that one version of the catalog does not share with the next.
+const CATALOG_VERSION_BYTES: usize = 16 << 10;
+
 /// A copy of an overlay's documents and undo log. It shares their bodies.
 pub(in crate::decide) struct OverlayCheckpoint {
     staged: IndexMap<DocKey, StagedDocument>,
@@ -33,7 +36,7 @@ pub(in crate::decide) struct CatalogSavepoint {
 
 impl CatalogSavepoint {
     pub(in crate::decide) fn measure_memory(&self) -> usize {
-        self.catalog.len() * RECORD_BYTES
+        CATALOG_VERSION_BYTES
     }
 }
 

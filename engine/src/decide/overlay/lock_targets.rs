@@ -6,7 +6,7 @@
 //! The functions here only record requests. The locks are acquired later, at the latest when the
 //! statement ends, and the statement runs again if it has had to wait.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 use aerodb_sql::LockMode;
 
@@ -146,16 +146,20 @@ impl Overlay {
         self.request_catalog_lock();
         // Skip `_sql`: its catalog record changes with the SQL definitions that it stores, which do
         // not affect its documents.
-        for before in self.catalog.iter().filter(|it| it.name != SQL_COLLECTION) {
-            let table = LockTarget::Table(before.id);
-            let mut referrers = staged.referrers(before.id).iter();
-            if staged.by_id(before.id).is_none_or(|it| !Arc::ptr_eq(it, before) && it != before) {
-                // The table is dropped or altered. Comparing pointers first is only a shortcut.
-                self.request_lock(table, LockMode::AccessExclusive);
-            } else if referrers.any(|(collection, index)| self.is_new_index(*collection, index)) {
+        let redefined = self.catalog.list_redefined(staged).filter(|it| it.name != SQL_COLLECTION);
+        let mut modes: BTreeMap<&str, _> =
+            redefined.map(|it| (it.name.as_str(), (it.id, LockMode::AccessExclusive))).collect();
+        for referrer in staged.list_unshared(&self.catalog) {
+            let indexes = staged.indexes(referrer.id).iter();
+            let added = indexes.filter(|index| self.is_new_index(referrer.id, index));
+            let references = added.filter_map(|index| index.reference());
+            for target in references.filter_map(|it| self.catalog.by_id(it.collection_id)) {
                 // A new foreign key references the table, so block writes but allow reads.
-                self.request_lock(table, LockMode::ShareRowExclusive);
+                modes.entry(&target.name).or_insert((target.id, LockMode::ShareRowExclusive));
             }
+        }
+        for (id, mode) in modes.into_values() {
+            self.request_lock(LockTarget::Table(id), mode);
         }
     }
 }

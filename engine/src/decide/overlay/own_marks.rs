@@ -235,10 +235,7 @@ impl Overlay {
         let mut changed: BTreeSet<u32> = large.iter().copied().collect();
         changed.extend(self.staged.keys().map(|(collection, _)| *collection));
         if let Some(staged) = &self.staged_catalog {
-            let redefined = self.catalog.iter().filter(|it| {
-                staged.by_id(it.id).is_none_or(|other| !Arc::ptr_eq(other, it) && other != *it)
-            });
-            changed.extend(redefined.map(|it| it.id));
+            changed.extend(self.catalog.list_redefined(staged).map(|it| it.id));
             changed.extend(self.decided_collection_id..self.next_collection_id);
         }
         // All commits lock in the order of the IDs, so they cannot deadlock.

@@ -9,6 +9,7 @@ use proto::operation::Action;
 use super::Overlay;
 use crate::base::hash_maps::HashMap;
 use crate::catalog::Catalog;
+use crate::catalog::CollectionProperty;
 use crate::decide::base::error::DecideError;
 use crate::decide::base::refusal;
 use crate::storage::error::Error;
@@ -29,7 +30,7 @@ pub(in crate::decide) struct CollectionSizes {
 
 impl CollectionSizes {
     pub(in crate::decide) fn new(catalog: &Catalog) -> Self {
-        let has_quotas = catalog.iter().any(|collection| collection.quota_bytes != 0);
+        let has_quotas = catalog.count_with(CollectionProperty::Quota) > 0;
         Self { has_quotas, bytes: HashMap::default() }
     }
 

@@ -42,10 +42,8 @@ impl OverlayHost<'_, '_> {
         if is_auth_table(&table.table) {
             return Ok(true);
         }
-        let definitions = self.writer.overlay.catalog().sql_definitions();
-        let mut grants = definitions.into_iter().flat_map(|it| &it.auth_grants);
-        let grant =
-            grants.find(|it| it.collection == table.collection && it.operation == operation.name());
+        let mut grants = self.writer.overlay.catalog().list_auth_grants(&table.collection);
+        let grant = grants.find(|it| it.operation == operation.name());
         let Some(grant) = grant else {
             let message = format!("permission denied for table {}", table.table.definition.name);
             return Err(with_hint(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message), HINT));

@@ -252,16 +252,17 @@ fn find_closed_access<'c>(
         }
         _ => return None,
     };
-    let known = &catalog.sql_definitions()?.closed_access;
     let policies = catalog.get(collection).and_then(|found| catalog.policies(found.id));
     if policies.is_some_and(|policies| policies.has_permissive_policy(who, operation)) {
         return None;
     }
-    known.iter().find(|closed| {
-        closed.collection == collection
-            && closed.role == role
-            && closed.operations.iter().any(|name| name == operation.name())
-    })
+    let closed = catalog.list_closed_access(collection).find(|closed| {
+        closed.role == role && closed.operations.iter().any(|name| name == operation.name())
+    })?;
+    // Requests for a table that a migration has closed must fail, instead of finding no rows.
+    let shared = catalog.sql_definitions();
+    let is_unavailable = shared.is_some_and(|it| it.unavailable.contains_key(collection));
+    (!is_unavailable || !closed.sqlstate.is_empty()).then_some(closed)
 }
 
 /// Fails if an unfinished migration has closed `collection` to `who`. Exception blocks cannot catch

@@ -67,10 +67,6 @@ fn suggest_policy_grant(catalog: &Catalog, object: &str, role: &str) -> Option<S
 /// Whether `nextval` needs a grant to `role`. The sequence of an identity column needs none.
 fn lacks_usage(catalog: &Catalog, sequence: &FullName, role: &str) -> bool {
     let name = format!("{}.{}", sequence.schema, sequence.name);
-    let mut records = catalog.sql_definitions().into_iter().flat_map(|it| &it.sequence_usage);
-    records.any(|usage| {
-        usage.sequence == name
-            && usage.function == "nextval"
-            && usage.grantees.iter().all(|it| it != role && it != "public")
-    })
+    let grantees = catalog.sql().catalog().find_sequence_grantees(&name, "nextval");
+    grantees.is_some_and(|all| !all.contains(role) && !all.contains("public"))
 }

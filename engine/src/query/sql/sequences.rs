@@ -106,10 +106,7 @@ impl SequenceLayout {
 
 /// The collection whose ID counter SQL sees as the sequence with the qualified `name`.
 pub(crate) fn find_counter_owner<'s>(schema: &'s SqlSchema, name: &str) -> SqlResult<&'s str> {
-    let table = schema.tables().find(|table| {
-        table.id_sequence().is_some_and(|(prefix, own)| format!("{prefix}.{own}") == name)
-    });
-    Ok(table.ok_or_else(|| report_missing(name))?.collection.as_str())
+    Ok(&schema.find_counter_table(name).ok_or_else(|| report_missing(name))?.collection)
 }
 
 fn report_missing(name: &str) -> SqlError {

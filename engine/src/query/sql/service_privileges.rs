@@ -107,9 +107,7 @@ pub fn has_service_columns(
 /// `42501` if the privileges that `nextval` needs were revoked.
 pub fn check_service_id_sequence(catalog: &Catalog, table: &MappedTable) -> SqlResult<()> {
     let Some((schema, name)) = table.id_sequence() else { return Ok(()) };
-    let usage = catalog.sql_definitions().into_iter().flat_map(|all| &all.sequence_usage);
-    let mut denied = usage.filter(|it| it.is_denied_to_service && it.function == "nextval");
-    if denied.any(|it| it.sequence == format!("{schema}.{name}")) {
+    if catalog.sql().catalog().denies_next_value_to_service(schema, name) {
         return Err(report_denial("sequence", name));
     }
     Ok(())

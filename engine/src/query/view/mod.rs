@@ -73,6 +73,7 @@ use crate::catalog::column_changes;
 use crate::catalog::credential::{CredentialError, Principal, SERVICE_KEYS, identify};
 use crate::catalog::snapshots::{SnapshotIndex, SnapshotPins};
 use crate::catalog::{API_KEYS, Catalog, is_system};
+use crate::catalog::{CollectionProperty, CollectionsById};
 use crate::query::derived_cache::DerivedCache;
 use crate::query::engine_state::{EngineState, decode_meta};
 use crate::query::index_usage::IndexUsage;
@@ -266,6 +267,16 @@ impl StateView {
     /// The collections, by name, without the system's own.
     pub fn collections(&self) -> Vec<Arc<Collection>> {
         self.catalog.iter().filter(|collection| !is_system(&collection.name)).cloned().collect()
+    }
+
+    /// See [`Catalog::list_with`].
+    pub fn list_with(&self, property: CollectionProperty) -> Vec<Arc<Collection>> {
+        self.catalog.list_with(property).cloned().collect()
+    }
+
+    /// All collections, including the system's own, by ID.
+    pub fn collections_by_id(&self) -> &CollectionsById {
+        self.catalog.collections_by_id()
     }
 
     /// A system collection by its full name, or `None` until the first write to it. Only for

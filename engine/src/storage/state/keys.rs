@@ -281,6 +281,11 @@ pub(crate) fn collection(id: u32) -> Vec<u8> {
     key(&[&[COLLECTION], &id.to_be_bytes()])
 }
 
+/// The ID in a key of [`collection`], or `None` for any other key of `meta`.
+pub(crate) fn parse_collection(key: &[u8]) -> Option<u32> {
+    key.strip_prefix(&[COLLECTION])?.try_into().ok().map(u32::from_be_bytes)
+}
+
 pub(crate) fn collections() -> (Vec<u8>, Vec<u8>) {
     (vec![COLLECTION], vec![COLLECTION + 1])
 }

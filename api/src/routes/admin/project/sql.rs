@@ -175,11 +175,12 @@ impl SqlPlanner<'_> {
             if let Some((COLLECTIONS, name)) = file.split_once('/')
                 && !self.found.contains_key(file)
                 && content[MARKER] != true
+                && catalog.collections.get(name).is_none()
             {
                 let (name, has_integer_ids) = (name.to_owned(), content["ids"] == "integer");
                 catalog
                     .collections
-                    .push(StoredCollection { name, table: None, has_integer_ids }.into());
+                    .insert(StoredCollection { name, table: None, has_integer_ids }.into());
             }
         }
         catalog

@@ -125,7 +125,10 @@ impl DefinitionReader {
         let service_privileges = change.list_service_privileges(&SEQUENCE_PRIVILEGES);
         let replaces_mark = change.names(BACKEND_ROLE) && self.is_strict() && self.limits_public();
         let mut changed = 0;
-        for (_, sequence) in self.model.sequences.iter_mut().filter(|(key, _)| is_named(key)) {
+        let named: Vec<_> =
+            self.model.sequences.keys().filter(|key| is_named(key)).cloned().collect();
+        for key in &named {
+            let Some(sequence) = self.model.sequences.get_mut(key) else { continue };
             if replaces_mark {
                 sequence.grants.remove_closure_mark();
             }

@@ -209,7 +209,8 @@ impl LoginChange<'_> {
     /// is false for the hidden view and schema in which a materialized view stores its query.
     fn authorize_creation(&self, object: &ObjectName) -> SqlResult<bool> {
         let Self { before, after, .. } = *self;
-        let new_tables = after.tables.keys().filter(|key| !before.tables.contains_key(*key));
+        let different = after.tables.list_differences(&before.tables, |_, _| true).into_iter();
+        let new_tables = different.filter(|key| !before.tables.contains_key(*key));
         let mut queries = new_tables.filter_map(|key| after.find_query_view(key));
         match object {
             ObjectName::Schema(name) if name == MATERIALIZED_SCHEMA && queries.next().is_some() => {
@@ -333,7 +334,8 @@ impl LoginChange<'_> {
     /// the privileges on the database are stored as annotations too.
     fn authorize_descriptions(&self) -> SqlResult<()> {
         let blank = ObjectIdentity::default();
-        for (object, current) in self.after.identities.iter() {
+        for object in self.after.identities.list_differences(&self.before.identities) {
+            let Some(current) = self.after.identities.get(object) else { continue };
             let former = self.before.identities.get(object).unwrap_or(&blank);
             if has_descriptions_of(current, former) && has_descriptions_of(former, current) {
                 continue;

@@ -17,6 +17,7 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::{CodeFacts, FullName, SqlError, SqlResult};
 
 use super::reader::DefinitionReader;
+use super::routines::TABLES_PER_UNIT;
 use crate::model::{DefinitionModel, describe_key};
 use crate::syntax::cursor::StatementCursor;
 use crate::syntax::tokens::{TokenKind, tokenize};
@@ -169,7 +170,7 @@ impl DefinitionReader {
     /// objects.
     fn claim_changes(&mut self, login: &str, before: &DefinitionModel) -> SqlResult<()> {
         self.collect_routines();
-        self.spend(self.model.tables.len() + self.model.functions.len())?;
+        self.spend(self.model.tables.len() / TABLES_PER_UNIT + self.model.functions.len())?;
         let compiled = self.compile()?.clone();
         let before = &self.dependent_views.apply(before, &self.model)?;
         let grantees = before.list_grantees(login);

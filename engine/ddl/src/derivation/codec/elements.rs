@@ -8,6 +8,7 @@ use aerodb_sql::base::{SharedMap, sqlstate};
 use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::access::{decode_grants, encode_relation_access};
+use crate::model::DefinitionModel;
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{ColumnType, ElementType, ModelCheck, ModelSequence};
 
@@ -82,25 +83,22 @@ pub(super) fn decode_policy(record: &SqlPolicyDeclaration) -> PolicyStatement {
 
 /// The sequences that `table` owns, or those without an owner.
 pub(super) fn encode_sequences(
-    sequences: &SharedMap<FullName, ModelSequence>,
+    model: &DefinitionModel,
     table: Option<&FullName>,
 ) -> Vec<SqlSequenceDeclaration> {
-    let mut records = Vec::new();
-    for (key, sequence) in sequences {
+    let records = model.list_owned_sequences(table).into_iter().map(|(key, sequence)| {
         let ModelSequence { start, increment, bounds, owner, grants } = sequence;
-        if owner.as_ref().map(|(owner, _)| owner) == table {
-            records.push(SqlSequenceDeclaration {
-                name: Some(encode_name(key)),
-                start: *start,
-                increment: *increment,
-                bounds: *bounds,
-                owner_column: owner.as_ref().map(|(_, column)| column.clone()).unwrap_or_default(),
-                access: Some(encode_relation_access(grants)),
-                ..SqlSequenceDeclaration::default()
-            });
+        SqlSequenceDeclaration {
+            name: Some(encode_name(key)),
+            start: *start,
+            increment: *increment,
+            bounds: *bounds,
+            owner_column: owner.as_ref().map(|(_, column)| column.clone()).unwrap_or_default(),
+            access: Some(encode_relation_access(grants)),
+            ..SqlSequenceDeclaration::default()
         }
-    }
-    records
+    });
+    records.collect()
 }
 
 pub(super) fn decode_sequences(

@@ -18,7 +18,7 @@ use super::elements::{
 };
 use crate::model::publications::RealtimePublication;
 use crate::model::table_parts::PolicyStatement;
-use crate::model::{CatalogIdentities, ColumnType, DefinitionModel, ModelDomain};
+use crate::model::{CatalogIdentities, ColumnType, DefinitionModel, ModelDomain, NameIndex};
 
 pub(crate) fn encode_shared(model: &DefinitionModel) -> SqlSharedDeclaration {
     let DefinitionModel {
@@ -28,7 +28,6 @@ pub(crate) fn encode_shared(model: &DefinitionModel) -> SqlSharedDeclaration {
         publication,
         domains,
         composite_types,
-        sequences,
         file_policies,
         service_policies,
         roles,
@@ -44,11 +43,14 @@ pub(crate) fn encode_shared(model: &DefinitionModel) -> SqlSharedDeclaration {
         functions: _,
         service_triggers: _,
         event_triggers: _,
+        // Those without an owner are listed below.
+        sequences: _,
         // These have their own records.
         tables: _,
         native_collections: _,
         triggers: _,
         identities: _,
+        index: _,
     } = model;
     let service_policies = service_policies.iter().filter(|(_, policies)| !policies.is_empty());
     let service_policies = service_policies.map(|(table, policies)| SqlServicePolicies {
@@ -65,7 +67,7 @@ pub(crate) fn encode_shared(model: &DefinitionModel) -> SqlSharedDeclaration {
             .iter()
             .map(|(key, it)| encode_composite(key, it))
             .collect(),
-        sequences: encode_sequences(sequences, None),
+        sequences: encode_sequences(model, None),
         file_policies: file_policies.iter().map(encode_policy).collect(),
         service_policies: service_policies.collect(),
         access: Some(encode_shared_access(grants, roles)),
@@ -120,6 +122,7 @@ pub(crate) fn decode_shared(
         native_collections: BTreeMap::new(),
         triggers: SharedMap::default(),
         identities: CatalogIdentities::default(),
+        index: NameIndex::default(),
     })
 }
 

@@ -68,7 +68,7 @@ pub(crate) fn encode_table(
         has_client_history: *has_client_history,
         has_normalized_keys: *has_normalized_keys,
         policies: policies.iter().map(encode_policy).collect(),
-        sequences: encode_sequences(&model.sequences, Some(key)),
+        sequences: encode_sequences(model, Some(key)),
         access: Some(encode_relation_access(grants)),
         ..SqlTableDeclaration::default()
     }

@@ -17,9 +17,12 @@ impl SchemaAdvisor<'_> {
         for key in self.model.tables.keys() {
             let collection = self.model.name_collection(key);
             // A cycle of subqueries alone was already detected when the policies were stored.
-            let is_refused = self.stored.definitions.closed_access.iter().any(|closed| {
-                closed.collection == collection && closed.sqlstate == INVALID_OBJECT_DEFINITION
-            });
+            let record = self.stored.collections.get(&collection).and_then(|it| it.table.as_ref());
+            let own = record.and_then(|it| it.access.as_deref()).map(|it| &it.closed_access);
+            let is_refused =
+                own.unwrap_or(&self.stored.definitions.closed_access).iter().any(|closed| {
+                    closed.collection == collection && closed.sqlstate == INVALID_OBJECT_DEFINITION
+                });
             let recurses = |role: &&str| {
                 self.can_select(key, role) && self.list_unavoidable_reads(key, role).contains(key)
             };

@@ -123,6 +123,9 @@ fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
         let record = old.find_record(name).filter(|it| is_table_outdated(name, it));
         let Some(mut record) = record.cloned() else { continue };
         encoder.complete_table(key, &mut record)?;
+        if let Some(access) = &mut record.access {
+            **access = old.describe_access(key);
+        }
         if let Some(current) = &derived.collection.sql_table {
             // Earlier releases did not always store these.
             record.implied_keys.clone_from(&current.implied_keys);
@@ -146,9 +149,38 @@ fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
         new
     });
     encoder.complete_definitions(&mut definitions)?;
-    definitions.sequence_usage = model.describe_sequence_usage();
-    definitions.closed_access = old.list_closed_access();
+    let listed: Vec<_> = old.list_unconverted().collect();
+    definitions.sequence_usage = model.describe_shared_usage(&definitions, &listed);
+    definitions.closed_access = old.list_closed_access(&listed);
     Ok(CatalogUpgrade { tables, definitions, files })
+}
+
+/// The records of feature level 12, in which each table has its own entries.
+pub struct EntryConversion {
+    /// The new records, with their collections.
+    pub tables: Vec<(String, SqlTableSchema)>,
+    /// The shared record without their entries. It must not be stored before the last of them.
+    pub definitions: SqlDefinitions,
+}
+
+/// Whether the entries of the table that `collection` stores are still in the shared record.
+pub fn has_shared_entries(collection: &str, record: &SqlTableSchema) -> bool {
+    record.access.is_none() && find_table_key(collection, record).is_some()
+}
+
+/// Plans to move the entries of all tables from the shared record to their own.
+pub fn plan_entry_conversion(stored: &StoredCatalog) -> SqlResult<EntryConversion> {
+    let plan = || {
+        let old = StoredState::load(stored)?;
+        let tables = old.list_unconverted().filter_map(|key| {
+            let name = &old.tables[key].collection.name;
+            let access = Some(Box::new(old.describe_access(key)));
+            Some((name.clone(), SqlTableSchema { access, ..old.find_record(name)?.clone() }))
+        });
+        let definitions = old.add_entries(SqlDefinitions::clone(&stored.definitions), &[]);
+        Ok(EntryConversion { tables: tables.collect(), definitions })
+    };
+    run_guarded(plan).map_err(|failure| failure.error)
 }
 
 /// Carries over from `existing` the kind of document IDs, and each unique index and reference that
@@ -166,7 +198,7 @@ fn keep_constraints(new: &mut NativeTable, mut existing: NativeTable) {
 /// the record, or computed if the record has not been upgraded yet.
 pub fn read_translations(stored: &StoredCatalog) -> SqlResult<BTreeMap<String, NativeTable>> {
     let mut records = Vec::new();
-    for collection in &stored.collections {
+    for collection in stored.collections.iter() {
         if let Some(table) = &collection.table
             && find_table_key(&collection.name, table).is_some()
         {

@@ -89,7 +89,7 @@ impl SqlSession<'_> {
 
 /// Whether the current role is `service_role`, and cannot use this sequence and function.
 fn is_denied_to_service(session: &SqlSession<'_>, key: &(String, String)) -> bool {
-    session.catalog.service_sequence_denials.contains(key)
+    session.catalog.service_sequence_denials.contains_key(key)
         && !session.is_in_definer()
         && session.host.is_service_request()
 }

@@ -7,7 +7,7 @@ use proto::catalog_change::Change;
 use proto::{CatalogChange, ChangeCatalog, Collection, IndexState, NewReference};
 
 use super::effects::CatalogEffects;
-use crate::catalog::{index_replacements, key_encodings};
+use crate::catalog::{CollectionsById, index_replacements, key_encodings};
 use crate::decide::base::error::DecideError;
 use crate::decide::base::{CommitStamp, OperationDecision, refusal};
 use crate::decide::definitions::{catalog, indexes, policies, schema};
@@ -202,14 +202,14 @@ impl<'c> CatalogChanges<'c> {
     }
 
     /// Chooses the key encodings of the command's indexes again, because column types are stored
-    /// last. `last_ids` has the last index ID of each collection before the command.
+    /// last. `earlier` has the collections as they were before the command.
     pub(super) fn encode_new_indexes(
         &mut self,
         overlay: &mut Overlay,
-        last_ids: &HashMap<u32, u32>,
+        earlier: &CollectionsById,
     ) -> Result<(), Error> {
         for record in self.effects.records() {
-            let last_id = last_ids.get(&record.id).copied().unwrap_or(0);
+            let last_id = earlier.get(&record.id).map_or(0, |it| it.next_index_id);
             if key_encodings::encode_new_indexes(record, last_id) {
                 overlay.catalog_mut().insert(record.clone())?;
             }

@@ -16,7 +16,7 @@ mod later_losses;
 mod renamed_mentions;
 mod renames;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
 use aerodb_proto as proto;
 use prost::Message;
@@ -166,8 +166,7 @@ fn stage_changes<'c>(
     saved: &BTreeSet<u32>,
 ) -> Result<CatalogChanges<'c>, DecideError> {
     let mut changes = CatalogChanges::new(command);
-    let last_index_ids: HashMap<u32, u32> =
-        writer.overlay.catalog().iter().map(|it| (it.id, it.next_index_id)).collect();
+    let earlier = writer.overlay.catalog().collections_by_id().clone();
     let sql_change =
         find_sql_change(command).map(|change| (change, writer.overlay.catalog().sql().clone()));
     let sequence_moves = match find_sql_change(command) {
@@ -196,7 +195,7 @@ fn stage_changes<'c>(
         changes.effects.extend(effects.map_err(|error| error.with_index(at))?);
     }
     changes.complete_new_collections(writer)?;
-    changes.encode_new_indexes(writer.overlay, &last_index_ids)?;
+    changes.encode_new_indexes(writer.overlay, &earlier)?;
     sequence_moves.stage(writer)?;
     if let Some(documents) = &command.documents {
         let created = system::stage(writer, documents)

@@ -1,9 +1,12 @@
 //! Renames collections. They keep their IDs, and therefore their documents and history.
 
+use std::collections::BTreeSet;
+
 use aerodb_proto as proto;
 use proto::effect::Kind;
 use proto::{Collection, Effect, RenameCollections};
 
+use crate::catalog::CollectionProperty;
 use crate::catalog::is_system;
 use crate::decide::base::error::{DecideError, collection_not_found};
 use crate::decide::base::refusal;
@@ -23,8 +26,7 @@ pub(super) fn rename_collections(
     }
     for collection in &changed {
         let name = &collection.name;
-        let is_reserved =
-            overlay.catalog().iter().any(|it| it.restore().is_some_and(|it| it.name == *name));
+        let is_reserved = overlay.catalog().list_restores().any(|it| it.name == *name);
         if collection.restore().is_some() || is_reserved {
             return Err(crate::decide::base::error::refuse_during_restore(name).into());
         }
@@ -37,7 +39,13 @@ pub(super) fn rename_collections(
     // Log each renamed collection, and each collection whose references name a renamed one.
     let find_name = |id: u32| changed.iter().find(|it| it.id == id).map(|it| &it.name);
     let mut effects = Vec::new();
-    for stored in overlay.catalog().iter().cloned().collect::<Vec<_>>() {
+    let catalog = overlay.catalog();
+    let referrers = changed.iter().flat_map(|it| catalog.referrers(it.id)).map(|(id, _)| *id);
+    // `referrers` omits the dropped collections.
+    let dropped = catalog.list_with(CollectionProperty::Dropped).map(|it| it.id);
+    let ids: BTreeSet<u32> =
+        changed.iter().map(|it| it.id).chain(referrers).chain(dropped).collect();
+    for stored in ids.into_iter().filter_map(|id| catalog.by_id(id).cloned()).collect::<Vec<_>>() {
         let mut targets = stored.indexes.iter().filter_map(|index| index.reference.as_ref());
         if find_name(stored.id).is_none() && targets.all(|it| find_name(it.collection_id).is_none())
         {

@@ -128,7 +128,7 @@ impl OverlayHost<'_, '_> {
 
     fn list_jobs(&self, meter: &mut SqlMeter) -> Result<Vec<StoredRow>, HostError> {
         let (mut jobs, mut cursor) = (Vec::new(), None);
-        let Some(table) = self.schema.tables().find(|it| it.kind == TableKind::CronJobs) else {
+        let Some(table) = self.schema.find_service_view(TableKind::CronJobs) else {
             return Err(SqlError::new(
                 sqlstate::UNDEFINED_TABLE,
                 "relation \"cron.job\" does not exist",

@@ -104,7 +104,7 @@ impl OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> Result<String, HostError> {
         let key = self.writer.overlay.use_vault_key();
-        if let Some(table) = self.schema.tables().find(|it| it.kind == TableKind::VaultSecrets) {
+        if let Some(table) = self.schema.find_service_view(TableKind::VaultSecrets) {
             let request = ScanRequest {
                 limit: Some(1),
                 rows_wanted: 1,

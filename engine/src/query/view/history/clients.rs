@@ -27,8 +27,7 @@ impl Catalog {
         if !collection.is_sql_table() {
             return None;
         }
-        let mut all_rules = self.sql_definitions().into_iter().flat_map(|it| &it.client_rules);
-        let table_rules = all_rules.find(|it| it.collection == collection.name);
+        let table_rules = self.find_stored_client_rules(&collection.name);
         let table_rules = table_rules.filter(|_| collection.dropped().is_none());
         Some(table_rules.map(Cow::Borrowed).unwrap_or_default()).filter(|rules| !rules.has_history)
     }

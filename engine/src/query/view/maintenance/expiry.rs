@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use aerodb_proto::{ExpireDocuments, SeenDocument};
 
+use crate::catalog::CollectionProperty;
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
 use crate::query::view::scan::entries::IndexWalk;
@@ -26,7 +27,8 @@ impl StateView {
             indexes.map(move |index| (collection, index.definition.id))
         };
         // Documents of a dropped collection do not expire, so that it can be restored unchanged.
-        let live = self.catalog.iter().filter(|collection| collection.dropped().is_none());
+        let expiring = self.catalog.list_with(CollectionProperty::ExpiringIndex);
+        let live = expiring.filter(|collection| collection.dropped().is_none());
         let unmarked = live.filter(|it| self.catalog.marks().find_open(it.id).is_none());
         unmarked.flat_map(|collection| list_ttl_indexes(collection.id)).collect()
     }

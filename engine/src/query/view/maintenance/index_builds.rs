@@ -11,6 +11,7 @@ use std::sync::Arc;
 use aerodb_proto::{ChangeSettings, Collection, WalkProgress};
 use prost::Message;
 
+use crate::catalog::CollectionProperty;
 use crate::catalog::{index_replacements, key_conversions};
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
@@ -28,7 +29,9 @@ impl StateView {
         // Collections that are dropped or being restored are handled once they are available again.
         let is_available =
             |found: &&Arc<Collection>| found.dropped().is_none() && found.restore().is_none();
-        for collection in self.catalog.list_rebuild_candidates().filter(is_available) {
+        for collection in
+            self.catalog.list_with(CollectionProperty::OutdatedIndex).filter(is_available)
+        {
             // `settle` starts any needed replacements. Run it on a copy to see if there are any.
             let mut settled = Collection::clone(collection);
             index_replacements::settle(&mut settled, self.revision())?;
@@ -41,7 +44,8 @@ impl StateView {
                 }));
             }
         }
-        let available = self.catalog.list_rebuild_candidates().filter(is_available);
+        let available =
+            self.catalog.list_with(CollectionProperty::OutdatedIndex).filter(is_available);
         let mut candidates = available.filter(|it| self.catalog.marks().find_open(it.id).is_none());
         Ok(candidates.find(|it| key_conversions::is_due(it)).map(|collection| ChangeSettings {
             collection: collection.name.clone(),

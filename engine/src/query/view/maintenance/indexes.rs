@@ -2,6 +2,7 @@
 
 use aerodb_proto::{Collection, Index};
 
+use crate::catalog::CollectionProperty;
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
 use crate::storage::state::{self, INDEX, keys};
@@ -88,7 +89,7 @@ impl StateView {
     /// When the storage fails.
     pub fn builds(&self) -> Result<Vec<IndexBuildProgress>, QueryError> {
         let mut builds = Vec::new();
-        for collection in self.catalog.iter() {
+        for collection in self.catalog.list_with(CollectionProperty::UnfinishedIndex) {
             builds.append(&mut self.builds_of(collection)?);
         }
         Ok(builds)

@@ -5,6 +5,8 @@
 //! can be deleted. This module only reads; the leader proposes the commands that advance watermarks
 //! and remove keys.
 
+use std::collections::BTreeSet;
+
 use aerodb_proto::{Collection, Watermark};
 
 use crate::base::time::CLOCK_REGRESSION_MS_MIN;
@@ -14,6 +16,14 @@ use crate::storage::error::Error;
 use crate::storage::state::{CHANGE, META, keys, record};
 
 impl StateView {
+    /// The IDs of the collections that may have history, including some that were dropped. A marked
+    /// collection always counts, because its events can be hidden.
+    pub(crate) fn list_active_collections(&self) -> BTreeSet<u32> {
+        let mut active = self.event_revisions.list_active();
+        active.extend(self.catalog.marks().list_marked());
+        active
+    }
+
     /// The new watermark of each collection that has history past its retention. An unchanged
     /// watermark is listed if the range of a large transaction can be forgotten.
     ///
@@ -21,7 +31,8 @@ impl StateView {
     /// When the storage fails.
     pub fn watermarks_due(&self, now_ms: u64) -> Result<Vec<Watermark>, QueryError> {
         let (mut due, trigger_positions) = (Vec::new(), self.trigger_positions()?);
-        for collection in self.catalog.iter() {
+        let active = self.list_active_collections().into_iter();
+        for collection in active.filter_map(|id| self.catalog.by_id(id)) {
             let retention_ms = collection.history_retention_seconds.max(1).saturating_mul(1_000);
             let watermark = self.watermark(collection.id)?;
             // Each limit gives a cutoff: the last revision to remove. The strictest limit wins. A

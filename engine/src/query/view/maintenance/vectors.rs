@@ -6,6 +6,7 @@ use std::sync::Arc;
 use aerodb_proto::{ChangeSettings, Collection, TrainedIndex, VectorCenters};
 use aerodb_search::vectors::{PackedVector, choose_list_count, train};
 
+use crate::catalog::CollectionProperty;
 use crate::document::index::{CompiledIndex, SearchIndex};
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
@@ -32,7 +33,9 @@ impl StateView {
                 && found.restore().is_none()
                 && self.catalog.marks().find_open(found.id).is_none()
         };
-        for collection in self.catalog.iter().filter(is_available) {
+        for collection in
+            self.catalog.list_with(CollectionProperty::VectorIndex).filter(is_available)
+        {
             for index in self.catalog.indexes(collection.id) {
                 if let Some(centers) = self.train_if_due(collection, index, expired)? {
                     let (index_id, centers) = (index.definition.id, Some(centers));

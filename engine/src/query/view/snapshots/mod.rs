@@ -21,6 +21,7 @@ pub use self::differences::{DifferenceKind, DifferencePage, DocumentDifference, 
 pub use self::restore::RestoreWork;
 
 use crate::catalog::Catalog;
+use crate::catalog::CollectionProperty;
 use crate::catalog::snapshots::{
     NamedSnapshot, RESTORES, RestoreJob, SNAPSHOTS, SnapshotSummary, sort_for_eviction,
 };
@@ -179,7 +180,7 @@ impl StateView {
 
     /// The dropped collections that are still kept for snapshots.
     pub fn list_dropped_collections(&self) -> Vec<Arc<Collection>> {
-        self.catalog.iter().filter(|found| found.dropped().is_some()).cloned().collect()
+        self.catalog.list_with(CollectionProperty::Dropped).cloned().collect()
     }
 
     /// A dropped collection that no snapshot needs any more.
@@ -187,7 +188,7 @@ impl StateView {
     /// # Errors
     /// When the storage fails.
     pub fn unneeded_collection(&self) -> Result<Option<u32>, QueryError> {
-        for collection in self.catalog.iter().filter(|found| found.dropped().is_some()) {
+        for collection in self.catalog.list_with(CollectionProperty::Dropped) {
             if self.pins()?.of(collection.id).is_empty() {
                 return Ok(Some(collection.id));
             }
@@ -263,7 +264,7 @@ impl StateView {
     /// # Errors
     /// When the storage fails.
     pub fn running_restore(&self) -> Result<Option<RestoreJob>, QueryError> {
-        let Some(id) = self.catalog.iter().find_map(|found| Some(&found.restore()?.job)) else {
+        let Some(id) = self.catalog.list_restores().next().map(|restore| &restore.job) else {
             return Ok(None);
         };
         match self.restore_job(id)? {

@@ -102,7 +102,7 @@ pub(in crate::decide::sql) fn find_table(
     collection: u32,
 ) -> Option<&Arc<MappedTable>> {
     if catalog.by_id(collection)?.name == VAULT_SECRETS.name {
-        return catalog.sql().tables().find(|it| it.kind == TableKind::VaultSecrets);
+        return catalog.sql().find_service_view(TableKind::VaultSecrets);
     }
     catalog.sql().table(collection)
 }
@@ -116,7 +116,7 @@ impl<'h> OverlayHost<'h, '_> {
         // collection.
         stored.or_else(|| {
             schema
-                .tables()
+                .list_service_views()
                 .find(|it| it.collection == collection && it.kind != TableKind::DecryptedSecrets)
         })
     }

@@ -13,8 +13,10 @@ use aerodb_api_core::postgrest_query::{
     AggregateCast, AggregateFunction, SelectItem, SelectedAggregate,
 };
 
-/// How `NaN` is stored and returned.
+/// How the numbers that JSON lacks are stored and returned.
 const NAN: &str = "NaN";
+const INFINITY: &str = "Infinity";
+const NEGATIVE_INFINITY: &str = "-Infinity";
 
 /// What an aggregate has met.
 #[derive(Clone, Debug)]
@@ -25,8 +27,10 @@ pub(super) struct AggregateTally {
     count: u64,
     /// The sum of the integers.
     whole: i128,
-    /// The sum of the other numbers, if there were any.
+    /// The sum of the other finite numbers, if there were any.
     fraction: Option<f64>,
+    /// The sum of the infinities and `NaN`, or 0 if there were none.
+    non_finite: f64,
     /// The least or greatest value.
     extreme: Option<Value>,
 }
@@ -55,14 +59,14 @@ impl AggregateTally {
     pub(super) fn new(aggregate: &SelectedAggregate) -> Self {
         let function = aggregate.function;
         let cast = aggregate.cast.as_deref().and_then(AggregateCast::from_name);
-        Self { function, cast, count: 0, whole: 0, fraction: None, extreme: None }
+        Self { function, cast, count: 0, whole: 0, fraction: None, non_finite: 0.0, extreme: None }
     }
 
     /// Adds a value that so many rows have. Null does not count, nor does text for a mean.
     pub(super) fn add_value(&mut self, value: &Value, rows: u64) {
         let counts = match self.function {
             AggregateFunction::Sum | AggregateFunction::Avg => {
-                value.to_float().is_some() || is_nan(value)
+                value.to_float().is_some() || read_non_finite(value).is_some()
             }
             _ => !value.is_null(),
         };
@@ -88,8 +92,7 @@ impl AggregateTally {
                 Value::Float(number) => {
                     *self.fraction.get_or_insert(0.0) += number * times as f64;
                 }
-                _ if is_nan(value) => self.fraction = Some(f64::NAN),
-                _ => {}
+                _ => self.non_finite += read_non_finite(value).unwrap_or(0.0),
             },
             AggregateFunction::Min => self.take_extreme(value, Ordering::Less),
             AggregateFunction::Max => self.take_extreme(value, Ordering::Greater),
@@ -101,7 +104,8 @@ impl AggregateTally {
     }
 
     fn take_extreme(&mut self, value: &Value, wanted: Ordering) {
-        let is_it = self.extreme.as_ref().is_none_or(|known| value.compare(known) == wanted);
+        let is_it =
+            self.extreme.as_ref().is_none_or(|known| compare_values(value, known) == wanted);
         if is_it && !value.is_null() {
             self.extreme = Some(value.clone());
         }
@@ -111,6 +115,7 @@ impl AggregateTally {
     fn merge(&mut self, other: &Self) {
         self.count += other.count;
         self.whole = self.whole.saturating_add(other.whole);
+        self.non_finite += other.non_finite;
         if let Some(fraction) = other.fraction {
             *self.fraction.get_or_insert(0.0) += fraction;
         }
@@ -127,7 +132,9 @@ impl AggregateTally {
                 self.extreme.clone().unwrap_or(Value::Null)
             }
             _ if self.count == 0 => Value::Null,
-            _ if self.sum().is_nan() => Value::from(NAN),
+            _ if self.non_finite.is_nan() => Value::from(NAN),
+            _ if self.non_finite > 0.0 => Value::from(INFINITY),
+            _ if self.non_finite < 0.0 => Value::from(NEGATIVE_INFINITY),
             AggregateFunction::Avg => number(self.sum() / self.count as f64),
             AggregateFunction::Sum => match (self.fraction, i64::try_from(self.whole)) {
                 (None, Ok(whole)) => Value::Int(whole),
@@ -163,8 +170,22 @@ impl AggregateTally {
     }
 }
 
-pub(super) fn is_nan(value: &Value) -> bool {
-    value.as_str() == Some(NAN)
+/// The infinity or `NaN` that `value` stores, if any.
+pub(super) fn read_non_finite(value: &Value) -> Option<f64> {
+    match value.as_str()? {
+        NAN => Some(f64::NAN),
+        INFINITY => Some(f64::INFINITY),
+        NEGATIVE_INFINITY => Some(f64::NEG_INFINITY),
+        _ => None,
+    }
+}
+
+/// Like [`Value::compare`], but `-Infinity` is less than every number.
+fn compare_values(a: &Value, b: &Value) -> Ordering {
+    let is_misplaced = |text: &Value, other: &Value| {
+        text.as_str() == Some(NEGATIVE_INFINITY) && other.to_float().is_some()
+    };
+    if is_misplaced(a, b) || is_misplaced(b, a) { a.compare(b).reverse() } else { a.compare(b) }
 }
 
 /// A float as JSON: null if it is not finite.
@@ -349,6 +370,20 @@ mod tests {
         // Without rows there is no group but that of all rows.
         assert_eq!(grouped("count(),n.sum()", "[]"), [r#"{"count":0,"sum":null}"#]);
         assert_eq!(grouped("a,count()", "[]"), [""; 0]);
+    }
+
+    #[test]
+    fn aggregates_include_infinities() {
+        for (json, expected) in [
+            (r#"[{"n":1},{"n":"Infinity"}]"#, r#"{"sum":"Infinity","min":1,"max":"Infinity"}"#),
+            (r#"[{"n":1},{"n":"-Infinity"}]"#, r#"{"sum":"-Infinity","min":"-Infinity","max":1}"#),
+            (
+                r#"[{"n":"Infinity"},{"n":"-Infinity"}]"#,
+                r#"{"sum":"NaN","min":"-Infinity","max":"Infinity"}"#,
+            ),
+        ] {
+            assert_eq!(grouped("n.sum(),n.min(),n.max()", json), [expected], "{json}");
+        }
     }
 
     #[test]

@@ -12,7 +12,9 @@ use aerodb_engine::sql::interpreter::base::sqlstate;
 use aerodb_engine::view::{AGGREGATES_MAX, Aggregate, CountMode, GROUP_PATHS_MAX, Grouping};
 use bytes::Bytes;
 
-use super::aggregates::{AggregateTally, GroupCell, GroupCells, RowGroups, column, is_nan};
+use super::aggregates::{
+    AggregateTally, GroupCell, GroupCells, RowGroups, column, read_non_finite,
+};
 use super::embed::{Embedder, IDS_MAX, keys, one_of, query, query_time};
 use super::embedded_lists::add;
 use super::error::{RestError, RestFailure};
@@ -314,13 +316,14 @@ impl Embedder<'_> {
             .hint("select fewer columns or aggregates")
             .into());
         }
-        // The engine's sums skip `NaN`. It exceeds every number, so the maximum reveals it.
+        // The engine's sums skip the infinities and `NaN`, which the extremes reveal.
         for (position, member) in members.iter().enumerate() {
             if types.is_sql_table()
                 && let PlannedMember::Figure(aggregate) = member
                 && matches!(aggregate.function, AggregateFunction::Sum | AggregateFunction::Avg)
                 && let Some(path) = &aggregate.path
             {
+                aggregates.push((minimum_name(position), Aggregate::Min(parse_path(path)?)));
                 aggregates.push((maximum_name(position), Aggregate::Max(parse_path(path)?)));
             }
         }
@@ -446,9 +449,10 @@ impl GroupPlan {
                             &types.value_to_row(path, value(&value_name(place))),
                         ),
                     }
-                    let maximum = value(&maximum_name(place));
-                    if is_nan(&maximum) {
-                        tally.add_value(&maximum, 1);
+                    for extreme in [value(&minimum_name(place)), value(&maximum_name(place))] {
+                        if read_non_finite(&extreme).is_some() {
+                            tally.add_value(&extreme, 1);
+                        }
                     }
                     cells.push((aggregate.name.clone(), GroupCell::Figure(tally)));
                 }
@@ -555,6 +559,10 @@ fn places(rows: &[DocumentRow], column: &str) -> HashMap<String, Vec<usize>> {
 
 fn count_name(member: usize) -> String {
     format!("_count{member}")
+}
+
+fn minimum_name(member: usize) -> String {
+    format!("_minimum{member}")
 }
 
 fn maximum_name(member: usize) -> String {

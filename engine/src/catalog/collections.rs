@@ -466,15 +466,14 @@ impl Catalog {
         let has_same_columns =
             || self.by_id(collection.id).is_some_and(|it| list_sql_columns(it) == columns);
         let compile = |definition: &aerodb_proto::Index| {
-            // The meaning of a filter depends on the types of the columns.
+            // Filters and the order of numbers depend on the types of the columns.
             let known = known.iter().find(|known| {
-                known.definition == *definition && (known.filter.is_none() || has_same_columns())
+                known.definition == *definition
+                    && (known.fits_columns(columns) || has_same_columns())
             });
             let new = || {
-                CompiledIndex::compile(definition.clone()).map(|mut index| {
-                    index.filter = index.filter.take().map(|filter| filter.with_nan_order(columns));
-                    Arc::new(index)
-                })
+                CompiledIndex::compile(definition.clone())
+                    .map(|index| Arc::new(index.with_number_order(columns)))
             };
             known.map_or_else(new, |known| Ok(known.clone()))
         };

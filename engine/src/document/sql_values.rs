@@ -18,8 +18,11 @@ use crate::document::json::{self, ArrayDimension, Value, VerbatimJson};
 const JSON_VALUE_BYTES: usize = 16;
 const JSON_INTEGER_BYTES: usize = 32;
 
-/// JSON has no such number, so `NaN` is stored as a string. It sorts after all numbers, as in SQL.
+/// JSON has only finite numbers, so the others are stored as strings. Strings sort after numbers,
+/// which is the order of SQL for `Infinity` and `NaN`. `order/numbers.rs` handles `-Infinity`.
 pub(crate) const STORED_NAN: &str = "NaN";
+pub(crate) const STORED_INFINITY: &str = "Infinity";
+pub(crate) const STORED_NEGATIVE_INFINITY: &str = "-Infinity";
 
 /// How a column's values are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -418,8 +421,8 @@ fn write_plain(
     column_type: &SqlType,
     precision: NumberPrecision,
 ) -> SqlResult<Value> {
-    if value.is_nan() {
-        return Ok(Value::from(STORED_NAN));
+    if value.is_non_finite() {
+        return Ok(Value::String(value.to_string()));
     }
     value.check_storable()?;
     Ok(match (value, column_type) {
@@ -429,9 +432,7 @@ fn write_plain(
         (SqlValue::Real(real), _) if is_negative_zero(f64::from(*real)) => Value::Float(-0.0),
         // Store fractional and very large floats directly. They cannot become integers, and a
         // conversion through decimals could produce hundreds of digits.
-        (SqlValue::Float(float), _)
-            if float.is_finite() && (float.fract() != 0.0 || float.abs() >= 1e20) =>
-        {
+        (SqlValue::Float(float), _) if float.fract() != 0.0 || float.abs() >= 1e20 => {
             Value::Float(*float)
         }
         (SqlValue::Numeric(number), SqlType::Numeric(None))
@@ -517,6 +518,18 @@ mod tests {
             assert_eq!(old.to_string(), plain);
             assert_eq!(json::parse_restored(&new.to_bytes(), &json::EXACT).unwrap(), new);
             assert_eq!(read_value(&new, &column, StoredForm::Plain).unwrap(), value);
+        }
+    }
+
+    #[test]
+    fn non_finite_numbers_are_stored_as_strings() {
+        for column in [SqlType::Float4, SqlType::Float8, SqlType::Numeric(None)] {
+            for text in [STORED_NAN, STORED_INFINITY, STORED_NEGATIVE_INFINITY] {
+                let value = SqlValue::parse(text, &column).unwrap();
+                let stored = write_value(&value, &column, StoredForm::Plain).unwrap();
+                assert_eq!(stored, Value::from(text));
+                assert_eq!(read_value(&stored, &column, StoredForm::Plain).unwrap(), value);
+            }
         }
     }
 

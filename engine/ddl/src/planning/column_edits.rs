@@ -239,6 +239,10 @@ impl EditedTable<'_> {
         if value.is_null() {
             return Some((InitialValue::Null, Vec::new()));
         }
+        // Write an infinity to each row, because only such writes check its feature level.
+        if value.has_infinite_number() {
+            return None;
+        }
         // A cast truncates a string that an assignment would refuse.
         let is_truncated = sql_type.starts_with("character") && sql_type.contains('(') && {
             let query = format!("select ({expression})::text = ({})::text", added.expression);

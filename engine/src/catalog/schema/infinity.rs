@@ -1,11 +1,11 @@
 //! Lets the columns of SQL tables hold `infinity` and `-infinity`, which JSON Schema's formats
 //! lack. As strings, they sort after and before every ISO 8601 date, so indexes and filters need no
-//! special case. Number columns can likewise hold the string `NaN`.
+//! special case. Number columns can likewise hold the strings `Infinity`, `-Infinity` and `NaN`.
 
 use serde_json::Value;
 
 use super::find_element_schema;
-use crate::document::sql_values::STORED_NAN;
+use crate::document::sql_values::{STORED_INFINITY, STORED_NAN, STORED_NEGATIVE_INFINITY};
 
 /// The names of the fields with dates or numbers. Each is paired with a valid placeholder, which
 /// replaces an infinity or `NaN` during validation.
@@ -42,7 +42,9 @@ impl NonFiniteFields {
             for value in values {
                 let is_replaced = match value.as_str() {
                     Some("infinity" | "-infinity") => substitute.is_string(),
-                    Some(STORED_NAN) => substitute.is_number(),
+                    Some(STORED_INFINITY | STORED_NEGATIVE_INFINITY | STORED_NAN) => {
+                        substitute.is_number()
+                    }
                     _ => false,
                 };
                 if is_replaced {

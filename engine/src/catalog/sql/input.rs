@@ -5,8 +5,9 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SessionZone, SqlError, SqlResult, SqlType, SqlValue, StoredRow};
 
 use super::tables::{ID_FIELD, MappedTable};
+use crate::base::levels;
 use crate::document::json::Value;
-use crate::document::sql_values::write_value;
+use crate::document::sql_values::{StoredForm, write_value};
 use crate::document::update::DocumentUpdate;
 
 /// The smallest float whose integer part may have lost digits in parsing.
@@ -156,6 +157,32 @@ impl MappedTable {
                 && let Some(by) = update.find_increment(&storage.field).and_then(Value::to_decimal)
             {
                 new[at] = SqlValue::parse(&before.add(&by)?.to_string(), &column.column_type)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that all nodes of a cluster at `feature_level` understand the numbers of a row.
+    ///
+    /// # Errors
+    /// The detail of an `upgrade_unfinished` refusal.
+    #[cold]
+    pub(crate) fn check_number_level(
+        &self,
+        values: &[SqlValue],
+        feature_level: u32,
+    ) -> Result<(), String> {
+        let columns = self.table.definition.columns.iter().zip(&self.columns);
+        for ((column, storage), value) in columns.zip(values) {
+            let needs_level = if storage.form == StoredForm::TextId {
+                // Version 0.4.0 stores every float as a key, but only a finite `numeric`.
+                matches!(value, SqlValue::Numeric(_)) && value.is_non_finite()
+            } else {
+                value.has_infinite_number()
+            };
+            if needs_level {
+                let what = format!("A number that is not finite in column \"{}\"", column.name);
+                return levels::check(feature_level, aerodb_proto::FEATURE_LEVEL_12, &what);
             }
         }
         Ok(())

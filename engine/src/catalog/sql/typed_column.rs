@@ -194,7 +194,7 @@ impl<'t> TypedColumn<'t> {
     pub(super) fn encode(&self, value: &SqlValue) -> Option<Value> {
         let stored = match value {
             // Filters do not order its string relative to numbers.
-            _ if value.is_nan() => return None,
+            _ if value.is_non_finite() => return None,
             // Equal values of these types can have different stored forms.
             SqlValue::Null | SqlValue::Citext(_) | SqlValue::Interval(_) => return None,
             SqlValue::Numeric(_) | SqlValue::Real(_) | SqlValue::Float(_)

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use aerodb_proto as proto;
 use proto::{BackupDocument, NewDocument};
 
+use crate::base::levels::UPGRADE_UNFINISHED;
 use crate::catalog::sql::row_layout::list_deferrable_key;
 use crate::catalog::sql::to_refusal;
 use crate::decide::base::error::DecideError;
@@ -20,7 +21,7 @@ use crate::decide::write::numbers::IdOrigin;
 use crate::decide::write::references::ReferenceChecks;
 use crate::decide::write::target::{CREATE_ADVICE, TargetCollection};
 use crate::decide::write::writer::OverlayWriter;
-use crate::document::body;
+use crate::document::{body, json};
 use crate::prepare::fields_of;
 use crate::storage::state::body::RowStamp;
 
@@ -67,6 +68,26 @@ fn build_document(
     Ok(document)
 }
 
+/// Refuses a row with a number that some nodes do not understand yet. A row that cannot be read is
+/// left to the table's schema.
+fn check_number_level(
+    writer: &OverlayWriter<'_>,
+    collection: u32,
+    document: &NewDocument,
+) -> Result<(), DecideError> {
+    let feature_level = writer.overlay.feature_level();
+    if feature_level < proto::FEATURE_LEVEL_12
+        && writer.is_sql_table(collection)
+        && let Some(table) = writer.overlay.catalog().sql().table(collection)
+        && let Ok(fields) = json::parse_row(&document.fields)
+        && let Ok(values) = table.read_values(Some(document.id.as_str()), &fields)
+        && let Err(detail) = table.check_number_level(&values, feature_level)
+    {
+        return Err(refusal(UPGRADE_UNFINISHED, detail).into());
+    }
+    Ok(())
+}
+
 /// A restored document gets a new revision, and keeps its times.
 fn build_stamp(writer: &OverlayWriter<'_>, saved: &BackupDocument) -> RowStamp {
     RowStamp {
@@ -92,6 +113,7 @@ fn stage_backup_document(
     {
         return Ok(target.id);
     }
+    check_number_level(writer, target.id, &document)?;
     if existing.is_none() {
         writer.check_new_id(&target, &document.id, IdOrigin::Document)?;
     }

@@ -5,7 +5,7 @@
 //! *overlay* of uncommitted changes. For a *native* request, which comes from the document API,
 //! `statement.requested` is set.
 
-use aerodb_proto::NewDocument;
+use aerodb_proto::{FEATURE_LEVEL_12, NewDocument};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     ErrorKind, LockMode, RowOperation, SqlError, SqlHost, SqlMeter, SqlValue, StoredRow,
@@ -15,6 +15,7 @@ use bytes::Bytes;
 use super::host::{HostError, OverlayHost};
 use super::keys::changes::DocumentVersion;
 use super::rows::check_operation;
+use crate::base::levels::UPGRADE_UNFINISHED;
 use crate::catalog::sql::row_formats::RowFormat;
 use crate::catalog::sql::{MappedTable, TableKind};
 use crate::decide::base::detachable::BATCH_ADVICE;
@@ -119,6 +120,12 @@ impl OverlayHost<'_, '_> {
         stamp: RowStamp,
     ) -> Result<(RecordBody, Option<Bytes>), HostError> {
         let overlay = &*self.writer.overlay;
+        let feature_level = overlay.feature_level();
+        if feature_level < FEATURE_LEVEL_12
+            && let Err(detail) = table.check_number_level(values, feature_level)
+        {
+            return Err(refusal(UPGRADE_UNFINISHED, detail).into());
+        }
         let is_valid = table.kind == TableKind::Collection
             && table.fits_columns(values)
             && overlay.catalog().schemas(table.id()).is_none_or(|schemas| {

@@ -1,5 +1,6 @@
 //! Adapts range conditions (`$gt`, `$lt` and so on) to the column types of a SQL table: text
-//! compares linguistically, enums in the order of their labels, and `NaN` above every number.
+//! compares linguistically, enums in the order of their labels, and the strings that store the
+//! infinities and `NaN` as numbers.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -8,7 +9,8 @@ use aerodb_proto::SqlColumn;
 
 use super::{FieldTest, Filter, FilterCondition, ValueSet};
 use crate::document::json::{FieldPath, JsonType, Value};
-use crate::document::order::StringOrder;
+use crate::document::order::{StringOrder, is_number_column};
+use crate::document::sql_values::{STORED_INFINITY, STORED_NAN, STORED_NEGATIVE_INFINITY};
 
 impl Filter {
     /// This filter for a SQL table with these columns, whose types decide how strings compare.
@@ -17,16 +19,28 @@ impl Filter {
         if !columns.is_empty() {
             edit_fields(&mut self, &|path, tests| {
                 apply_order(columns, path, tests);
-                admit_nan(columns, path, tests);
+                admit_non_finite(columns, path, tests);
             });
         }
         self
     }
 
-    /// Like [`Self::with_column_types`], but only for the order of `NaN`.
-    pub(crate) fn with_nan_order(mut self, columns: &[SqlColumn]) -> Self {
-        edit_fields(&mut self, &|path, tests| admit_nan(columns, path, tests));
+    /// Like [`Self::with_column_types`], but only for the order of the infinities and `NaN`.
+    pub(crate) fn with_number_order(mut self, columns: &[SqlColumn]) -> Self {
+        edit_fields(&mut self, &|path, tests| admit_non_finite(columns, path, tests));
         self
+    }
+}
+
+impl FieldTest {
+    /// Whether this test passes `text` as a stored `-Infinity`, `Infinity` or `NaN`.
+    pub(crate) fn admits_non_finite(&self, text: &str) -> bool {
+        let FieldTest::OrNonFinite(bound) = self else { return false };
+        if matches!(**bound, FieldTest::Lt(_) | FieldTest::Lte(_)) {
+            text == STORED_NEGATIVE_INFINITY
+        } else {
+            text == STORED_INFINITY || text == STORED_NAN
+        }
     }
 }
 
@@ -58,29 +72,18 @@ fn apply_order(columns: &[SqlColumn], path: &mut FieldPath, tests: &mut [FieldTe
     }
 }
 
-fn can_hold_nan(columns: &[SqlColumn], path: &FieldPath) -> bool {
-    let [only] = path.segments() else { return false };
-    only.name() != "id"
-        && columns.iter().any(|column| {
-            let field = if column.field.is_empty() { &column.name } else { &column.field };
-            field == only.name()
-                && matches!(
-                    column.sql_type.split('(').next(),
-                    Some("numeric" | "real" | "double precision")
-                )
-                && !column.sql_type.ends_with("[]")
-        })
-}
-
-fn admit_nan(columns: &[SqlColumn], path: &FieldPath, tests: &mut [FieldTest]) {
+fn admit_non_finite(columns: &[SqlColumn], path: &FieldPath, tests: &mut [FieldTest]) {
     for test in tests {
         if let FieldTest::Not(negated) = test {
-            admit_nan(columns, path, negated);
-        } else if let FieldTest::Gt(bound) | FieldTest::Gte(bound) = &*test
+            admit_non_finite(columns, path, negated);
+        } else if let FieldTest::Gt(bound)
+        | FieldTest::Gte(bound)
+        | FieldTest::Lt(bound)
+        | FieldTest::Lte(bound) = &*test
             && bound.kind() == JsonType::Number
-            && can_hold_nan(columns, path)
+            && is_number_column(columns, path)
         {
-            *test = FieldTest::OrNan(Box::new(test.clone()));
+            *test = FieldTest::OrNonFinite(Box::new(test.clone()));
         }
     }
 }
@@ -125,11 +128,12 @@ mod tests {
     use crate::document::json::tests::value;
     use crate::document::order::SortOrder;
 
-    fn list_columns() -> [SqlColumn; 2] {
+    fn list_columns() -> [SqlColumn; 3] {
         let enum_labels = ["small", "medium", "large"].map(str::to_owned).into();
         [
             SqlColumn { name: "size".into(), enum_labels, ..Default::default() },
             SqlColumn { name: "name".into(), sql_type: "text".into(), ..Default::default() },
+            SqlColumn { name: "loss".into(), sql_type: "real".into(), ..Default::default() },
         ]
     }
 
@@ -146,6 +150,33 @@ mod tests {
             let filter = Filter::parse(&value(text)).unwrap().with_column_types(&list_columns());
             assert_eq!(filter.matches(&document), expected, "{text}");
             assert_eq!(filter.clone().with_column_types(&list_columns()), filter, "{text}");
+        }
+    }
+
+    #[test]
+    fn non_finite_numbers_pass_the_bounds_on_their_side() {
+        for (stored, is_below) in [("-Infinity", true), ("Infinity", false), ("NaN", false)] {
+            let document = value(&format!(r#"{{"loss":"{stored}"}}"#));
+            for (operator, expected) in
+                [("$lt", is_below), ("$lte", is_below), ("$gt", !is_below), ("$gte", !is_below)]
+            {
+                let text = format!(r#"{{"loss":{{"{operator}":0}}}}"#);
+                let filter =
+                    Filter::parse(&value(&text)).unwrap().with_column_types(&list_columns());
+                assert_eq!(filter.matches(&document), expected, "{stored}: {text}");
+            }
+        }
+    }
+
+    #[test]
+    fn number_columns_sort_as_in_sql() {
+        let order = SortOrder::parse("loss").unwrap().with_column_types(&list_columns());
+        let values = ["null", r#""-Infinity""#, "-1e308", "7", r#""Infinity""#, r#""NaN""#];
+        let rows = values.map(|text| (vec![value(text)], "id"));
+        for (i, first) in rows.iter().enumerate() {
+            for (j, second) in rows.iter().enumerate() {
+                assert_eq!(order.compare(first, second), i.cmp(&j), "{first:?}, {second:?}");
+            }
         }
     }
 

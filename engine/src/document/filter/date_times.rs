@@ -84,7 +84,7 @@ fn normalize_operands(test: &mut FieldTest) {
         | FieldTest::Type(_)
         | FieldTest::ElemMatch(ElemMatch::Object(_))
         | FieldTest::Size(_)
-        | FieldTest::OrNan(_)
+        | FieldTest::OrNonFinite(_)
         | FieldTest::Contains(_)
         | FieldTest::StartsWith(_)
         | FieldTest::Regex(_)

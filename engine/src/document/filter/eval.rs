@@ -11,7 +11,6 @@ use crate::base::work::{Metering, Unmetered, WorkExceeded, WorkMeter};
 use crate::document::date_time::comparable;
 use crate::document::index::{collect_strings_at, parse_geo_point};
 use crate::document::json::{FieldPath, Value};
-use crate::document::sql_values::STORED_NAN;
 
 /// Work units that a test costs for each value that it compares.
 const VALUE_UNITS: usize = 8;
@@ -247,8 +246,8 @@ fn passes_test(test: &FieldTest, subject: TestSubject<'_, impl Metering>) -> boo
         FieldTest::Ne(operand) => !subject.equals(operand),
         FieldTest::Gt(operand) => subject.compares(operand, Ordering::is_gt),
         FieldTest::Gte(operand) => subject.compares(operand, Ordering::is_ge),
-        FieldTest::OrNan(bound) => {
-            passes_test(bound, subject) || subject.any_string(|text| text == STORED_NAN)
+        FieldTest::OrNonFinite(bound) => {
+            passes_test(bound, subject) || subject.any_string(|text| test.admits_non_finite(text))
         }
         FieldTest::Lt(operand) => subject.compares(operand, Ordering::is_lt),
         FieldTest::Lte(operand) => subject.compares(operand, Ordering::is_le),

@@ -196,8 +196,9 @@ pub enum FieldTest {
     Lt(Value),
     /// `$lte`: of the same type and not greater.
     Lte(Value),
-    /// A `$gt` or `$gte` on a SQL column that can hold `NaN`, which exceeds every number.
-    OrNan(Box<FieldTest>),
+    /// A `$gt`, `$gte`, `$lt` or `$lte` with a number on a SQL number column. The strings that
+    /// store `-Infinity`, `Infinity` and `NaN` also pass, if they lie on that side of the bound.
+    OrNonFinite(Box<FieldTest>),
     /// `$in`: `$eq` to one of these.
     In(ValueSet),
     /// `$nin`: the negation of `$in`.

@@ -40,7 +40,7 @@ impl FieldTest {
             FieldTest::Ne(value) => ("$ne", value.clone()),
             FieldTest::Gt(value) => ("$gt", value.clone()),
             FieldTest::Gte(value) => ("$gte", value.clone()),
-            FieldTest::OrNan(bound) => return bound.to_entry(),
+            FieldTest::OrNonFinite(bound) => return bound.to_entry(),
             FieldTest::Lt(value) => ("$lt", value.clone()),
             FieldTest::Lte(value) => ("$lte", value.clone()),
             FieldTest::In(values) => ("$in", set(values)),

@@ -262,12 +262,14 @@ pub(super) fn translate_test(test: &FieldTest) -> Option<IntervalSet> {
         FieldTest::Lte(value) => {
             restrict_to_type(value, None, Some(KeyBound::after(encode_value(value))))
         }
-        // Strings follow numbers, and the column has no other string.
-        FieldTest::OrNan(bound) => {
+        // Strings follow numbers, and `NaN` is the column's greatest string.
+        FieldTest::OrNonFinite(bound) if test.admits_non_finite(STORED_NAN) => {
             let mut intervals = translate_test(bound)?;
             intervals.last_mut()?.to = KeyBound::after(encode_value(&Value::from(STORED_NAN)));
             intervals
         }
+        // `IndexedField::translate` adds `-Infinity` if the index can contain it.
+        FieldTest::OrNonFinite(bound) => translate_test(bound)?,
         FieldTest::StartsWith(start) => vec![match_string_prefix(start)],
         FieldTest::Regex(pattern) => vec![match_string_prefix(&pattern.start()?)],
         // A missing field is indexed as null.
@@ -291,7 +293,7 @@ pub(crate) fn is_exact(test: &FieldTest, path: &FieldPath) -> bool {
         | FieldTest::Gte(value)
         | FieldTest::Lt(value)
         | FieldTest::Lte(value) => is_exact_bound(value),
-        FieldTest::OrNan(bound) => is_exact(bound, path),
+        FieldTest::OrNonFinite(bound) => is_exact(bound, path),
         FieldTest::StartsWith(_) => is_indexable_test(test, path),
         _ => false,
     }

@@ -8,7 +8,6 @@ use std::cmp::Ordering;
 
 use crate::document::filter::{FieldTest, Filter, FilterCondition};
 use crate::document::json::{FieldPath, JsonType, Value};
-use crate::document::sql_values::STORED_NAN;
 
 /// The longest list whose values are examined one by one.
 const LISTED_VALUES_MAX: usize = 64;
@@ -116,8 +115,8 @@ fn test_value(path: &FieldPath, test: &FieldTest, value: &Value) -> Option<bool>
         _ if matches!(value.kind(), JsonType::Array | JsonType::Object) => None,
         FieldTest::Eq(operand) => Some(operand.equals(value)),
         FieldTest::In(operands) => Some(operands.contains(value)),
-        FieldTest::OrNan(_) if value.as_str() == Some(STORED_NAN) => Some(true),
-        FieldTest::OrNan(bound) => test_value(path, bound, value),
+        _ if value.as_str().is_some_and(|text| test.admits_non_finite(text)) => Some(true),
+        FieldTest::OrNonFinite(bound) => test_value(path, bound, value),
         _ => read_range(test).map(|(bound, side, is_inclusive)| {
             let ordering = path.compare_values(value, bound);
             value.kind() == bound.kind() && (ordering == side || (is_inclusive && ordering.is_eq()))
@@ -127,8 +126,8 @@ fn test_value(path: &FieldPath, test: &FieldTest, value: &Value) -> Option<bool>
 
 /// Whether the value or array element that passes `known` also passes `needed`.
 fn is_narrower(path: &FieldPath, known: &FieldTest, needed: &FieldTest) -> bool {
-    if let FieldTest::OrNan(needed) = needed {
-        let known = if let FieldTest::OrNan(bound) = known { &**bound } else { known };
+    if let FieldTest::OrNonFinite(needed) = needed {
+        let known = if let FieldTest::OrNonFinite(bound) = known { &**bound } else { known };
         return known == &**needed || is_narrower(path, known, needed);
     }
     let passes = |value: &Value| test_value(path, needed, value) == Some(true);

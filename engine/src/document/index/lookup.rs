@@ -9,6 +9,7 @@ use super::functions::{KeyFunction, TextTransform, normalize_and_truncate};
 use super::{CompiledIndex, EntryRoles, IndexedField, encode};
 use crate::document::filter::{FieldTest, Filter, FilterCondition, HintKind};
 use crate::document::json::{JsonType, Value};
+use crate::document::sql_values::STORED_NEGATIVE_INFINITY;
 
 /// The maximum number of ambiguous letters for which `add_keys` scans an extra interval.
 const SPELLINGS_MAX: usize = 8;
@@ -80,7 +81,12 @@ impl IndexedField {
             return self.translate_hint(&hint.0, roles);
         }
         if !self.is_transformed() && !self.is_collated() {
-            return bounds::translate_test(test);
+            let mut intervals = bounds::translate_test(test)?;
+            // The key of `-Infinity` follows those of all numbers.
+            if roles.unsortable && test.admits_non_finite(STORED_NEGATIVE_INFINITY) {
+                intervals.push(KeyInterval::point(&Value::from(STORED_NEGATIVE_INFINITY)));
+            }
+            return Some(intervals);
         }
         let encode = |value: &Value| {
             let mut key = Vec::new();

@@ -64,7 +64,7 @@ use crate::base::levels;
 use crate::document::date_time::{InCollection, comparable, is_among};
 use crate::document::filter::Filter;
 use crate::document::json::{self, FieldPath, JsonType, MemberNames, PathMatch, Value};
-use crate::document::order::{SortDirection, StringOrder};
+use crate::document::order::{SortDirection, StringOrder, is_number_column};
 use crate::storage::error::Error;
 use crate::storage::state::entry_id::{EntryId, append_id};
 use crate::storage::state::keys;
@@ -224,6 +224,24 @@ impl CompiledIndex {
             && fields.iter().all(|field| field.functions.is_empty())
             && (0..fields.len()).all(is_disjoint);
         Ok(Self { definition, fields, filter, search, members, holds_values })
+    }
+
+    /// This index for a SQL table with these columns, whose types decide how numbers compare.
+    pub(crate) fn with_number_order(mut self, columns: &[proto::SqlColumn]) -> Self {
+        self.filter = self.filter.take().map(|filter| filter.with_number_order(columns));
+        for field in self.fields.iter_mut().filter(|it| is_number_column(columns, &it.path)) {
+            field.path.mark_number();
+        }
+        self
+    }
+
+    /// Whether it is known to need no new compilation after its table has changed to `columns`.
+    pub(crate) fn fits_columns(&self, columns: &[proto::SqlColumn]) -> bool {
+        self.filter.is_none()
+            && self
+                .fields
+                .iter()
+                .all(|it| it.path.is_number() == is_number_column(columns, &it.path))
     }
 
     /// Whether existing documents are still being added.
@@ -404,7 +422,7 @@ impl CompiledIndex {
     fn find_sort_role(&self, document: &Value) -> EntryRole {
         self.fields.iter().enumerate().fold(EntryRole::WHOLE, |role, (at, field)| {
             match field.path.single(document) {
-                PathMatch::One(value) if self.holds_values || encode::has_unordered_key(value) => {
+                PathMatch::One(value) if self.holds_values || field.has_unordered_key(value) => {
                     field.extend_role(role, at, value)
                 }
                 _ => role,
@@ -442,7 +460,7 @@ impl CompiledIndex {
                 continue;
             }
             field.encode_plain(value, values);
-            if self.holds_values || encode::has_unordered_key(value) {
+            if self.holds_values || field.has_unordered_key(value) {
                 role = field.extend_role(role, at, value);
             }
         }
@@ -583,8 +601,17 @@ impl IndexedField {
         }
     }
 
+    /// Whether the key of `value` is not at the position where the value sorts.
+    #[inline]
+    fn has_unordered_key(&self, value: &Value) -> bool {
+        encode::has_unordered_key(value) || self.path.is_negative_infinity(value)
+    }
+
     /// The role of an entry after adding `value` at the position `at`.
     fn extend_role(&self, role: EntryRole, at: usize, value: &Value) -> EntryRole {
+        if self.path.is_negative_infinity(value) {
+            return EntryRole::Unsortable;
+        }
         match self.path.is_date_time() && matches!(comparable(value), Cow::Owned(_)) {
             // The entry holds a normalized string that differs from the document's.
             true => role.inexact(),
@@ -683,6 +710,20 @@ mod tests {
         let expected: IndexEntries =
             expected.iter().map(|(values, role)| (key(index, values), *role)).collect();
         assert_eq!(index.entries(&value(document)), Ok(expected), "{document}");
+    }
+
+    #[test]
+    fn negative_infinity_is_unsortable_only_in_a_number_column() {
+        for (sql_type, role) in [("real", EntryRole::Unsortable), ("text", EntryRole::WHOLE)] {
+            let column = proto::SqlColumn {
+                name: "a".into(),
+                sql_type: sql_type.into(),
+                ..Default::default()
+            };
+            let a = index(&[("a", false)], "").with_number_order(&[column]);
+            check(&a, r#"{"a":"-Infinity"}"#, &[(&[r#""-Infinity""#], role)]);
+            check(&a, r#"{"a":"Infinity"}"#, &[(&[r#""Infinity""#], EntryRole::WHOLE)]);
+        }
     }
 
     #[test]

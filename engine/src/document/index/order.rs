@@ -139,6 +139,13 @@ impl IndexScan {
         let mut key = self.prefix.clone();
         for field in &self.index.fields[self.equal_fields..][..self.sequence.sorted_fields] {
             match order.keys().iter().position(|key| key.path.is_same_field(&field.path)) {
+                // The index provides the order, so it no longer contains `-Infinity`. Resume at
+                // the key that precedes all numbers.
+                Some(at)
+                    if values.get(at).is_some_and(|it| field.path.is_negative_infinity(it)) =>
+                {
+                    field.encode(&Value::Bool(true), &mut key);
+                }
                 Some(at) => field.encode(values.get(at).unwrap_or(&Value::Null), &mut key),
                 // An order leaves out its last key if that is the ascending ID.
                 None => field.encode(&Value::from(id), &mut key),

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::document::ids::format_integer_id;
 use crate::document::json::{Value, convert_cell};
+use crate::document::sql_values::STORED_NEGATIVE_INFINITY;
 use crate::storage::state::body::PackedView;
 use crate::storage::state::ordinals;
 use crate::storage::state::row_cell::RowCell;
@@ -117,6 +118,11 @@ impl IndexedField {
             return Some(if decodes_differently { role.inexact() } else { role });
         }
         let value = match key {
+            // Only the general path marks an entry as unsortable in every kind of index.
+            TypedKey::Text(text) if self.path.is_number() && text == STORED_NEGATIVE_INFINITY => {
+                return None;
+            }
+            TypedKey::Stored(value) if self.path.is_negative_infinity(&value) => return None,
             TypedKey::Text(text) if self.functions.is_empty() && !self.path.is_date_time() => {
                 encode::encode_bytes(text.as_bytes(), out);
                 compact::rewrite(self.form, out, start);

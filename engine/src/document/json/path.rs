@@ -8,9 +8,10 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
-use super::Value;
+use super::{JsonType, Value};
 use crate::base::work::{Metering, Unmetered};
-use crate::document::order::StringOrder;
+use crate::document::order::{NumberMark, StringOrder};
+use crate::document::sql_values::STORED_NEGATIVE_INFINITY;
 
 /// Work units that a path costs for each member or element that it passes.
 const PASSED_VALUE_UNITS: usize = 2;
@@ -30,6 +31,8 @@ pub struct FieldPath {
     is_date_time: bool,
     /// How its strings sort, if not by code point.
     string_order: Option<Arc<StringOrder>>,
+    /// Whether the string `-Infinity` sorts before its numbers.
+    number_mark: NumberMark,
     /// Whether its reader needs the verbatim form of the field (`verbatim_fields.rs`).
     pub(super) needs_verbatim: bool,
 }
@@ -114,13 +117,22 @@ impl FieldPath {
             return Err(PathError::TooManySegments);
         }
         let segments = text.split('.').map(PathSegment::parse).collect::<Result<_, _>>()?;
-        Ok(Self { segments, is_date_time: false, string_order: None, needs_verbatim: false })
+        Ok(Self::from_segments(segments))
     }
 
     /// The path to the id of a document.
     pub(crate) fn id() -> Self {
-        let segments = vec![PathSegment { name: "id".to_owned(), index: None }];
-        Self { segments, is_date_time: false, string_order: None, needs_verbatim: false }
+        Self::from_segments(vec![PathSegment { name: "id".to_owned(), index: None }])
+    }
+
+    fn from_segments(segments: Vec<PathSegment>) -> Self {
+        Self {
+            segments,
+            is_date_time: false,
+            string_order: None,
+            number_mark: NumberMark { is_set: false },
+            needs_verbatim: false,
+        }
     }
 
     /// Like [`Self::id`], without an allocation.
@@ -164,6 +176,23 @@ impl FieldPath {
         Self { string_order: None, ..self.clone() }
     }
 
+    /// Marks the field as a number column of a SQL table (`order/numbers.rs`).
+    pub(crate) fn mark_number(&mut self) {
+        self.number_mark.is_set = true;
+    }
+
+    /// Whether the field is marked as a number column.
+    #[inline]
+    pub(crate) fn is_number(&self) -> bool {
+        self.number_mark.is_set
+    }
+
+    /// Whether `value` is the `-Infinity` of a number column.
+    #[inline]
+    pub(crate) fn is_negative_infinity(&self, value: &Value) -> bool {
+        self.is_number() && value.as_str() == Some(STORED_NEGATIVE_INFINITY)
+    }
+
     /// Whether this is the ID with a custom string order, which differs from the storage order.
     pub(crate) fn is_linguistic_id(&self) -> bool {
         self.string_order.is_some() && matches!(self.segments(), [only] if only.name() == "id")
@@ -174,6 +203,11 @@ impl FieldPath {
     pub(crate) fn compare_values(&self, a: &Value, b: &Value) -> Ordering {
         match (&self.string_order, a, b) {
             (Some(order), Value::String(a), Value::String(b)) => order.compare(a, b),
+            (_, text @ Value::String(_), other) | (_, other, text @ Value::String(_))
+                if self.is_negative_infinity(text) && other.kind() == JsonType::Number =>
+            {
+                a.compare(b).reverse()
+            }
             _ => a.compare(b),
         }
     }

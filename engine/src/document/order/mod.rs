@@ -1,5 +1,6 @@
 //! Sorting: what `order=age.desc,name.asc` means.
 
+mod numbers;
 mod strings;
 
 use std::borrow::Cow;
@@ -8,6 +9,7 @@ use std::fmt;
 
 use aerodb_proto::{Collection, SqlColumn};
 
+pub(crate) use numbers::{NumberMark, is_number_column};
 pub(crate) use strings::StringOrder;
 pub use strings::list_sql_columns;
 
@@ -179,7 +181,15 @@ impl SortOrder {
     #[must_use]
     pub fn with_column_types(mut self, columns: &[SqlColumn]) -> Self {
         self.mark_string_orders(|path| StringOrder::find(columns, path));
+        self.mark_numbers(|path| is_number_column(columns, path));
         self
+    }
+
+    /// Marks the paths that `is_number` accepts as number columns.
+    pub(crate) fn mark_numbers(&mut self, is_number: impl Fn(&FieldPath) -> bool) {
+        for key in self.keys.iter_mut().filter(|key| is_number(&key.path)) {
+            key.path.mark_number();
+        }
     }
 
     pub(crate) fn mark_string_orders(&mut self, find: impl Fn(&FieldPath) -> Option<StringOrder>) {

@@ -206,6 +206,11 @@ impl<'t> StoredField<'t> {
                 let ids = span_decimal_id(&number.to_string());
                 return Some(vec![FieldTest::Gte(ids.start.into()), FieldTest::Lt(ids.end.into())]);
             }
+            (Equal, _)
+                if self.form == StoredForm::Plain && value.is_non_finite() && self.is_scalar() =>
+            {
+                FieldTest::Eq(Value::String(value.to_string()))
+            }
             (Equal, _) => match self.encode(value) {
                 Some(stored) => FieldTest::Eq(stored),
                 None => return Some(vec![lower()?, upper()?]),
@@ -322,5 +327,5 @@ pub(crate) fn narrow_conditions(
 ) -> Filter {
     narrow_all(table, collection, conditions)
         .comparing_date_times(collection.date_time_fields())
-        .with_nan_order(list_sql_columns(collection))
+        .with_number_order(list_sql_columns(collection))
 }

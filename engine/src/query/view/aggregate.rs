@@ -25,7 +25,7 @@ use crate::document::date_time::{comparable, is_among};
 use crate::document::ids::parse_integer_id;
 use crate::document::index::encode;
 use crate::document::json::{FieldPath, PathMatch, Value};
-use crate::document::order::{SortKey, SortOrder, StringOrder};
+use crate::document::order::{SortKey, SortOrder, StringOrder, is_number_column};
 
 /// The maximum number of paths in a grouping.
 pub const GROUP_PATHS_MAX: usize = 8;
@@ -301,6 +301,22 @@ impl Grouping {
             let name = path.to_string();
             typed.iter().find(|(known, _)| *known == name).map(|(_, found)| found.clone())
         });
+        self.mark_numbers(columns, order);
+    }
+
+    /// Marks the number columns that `min`, `max` and `order` compare.
+    fn mark_numbers(&mut self, columns: &[SqlColumn], order: &mut SortOrder) {
+        let groups = self.group_by.iter().filter(|path| is_number_column(columns, path));
+        let mut names: Vec<String> = groups.map(ToString::to_string).collect();
+        for (name, aggregate) in &mut self.aggregates {
+            if let Aggregate::Min(path) | Aggregate::Max(path) = aggregate
+                && is_number_column(columns, path)
+            {
+                path.mark_number();
+                names.push(name.clone());
+            }
+        }
+        order.mark_numbers(|path| names.contains(&path.to_string()));
     }
 
     /// Calls `visit` with every path that the grouping reads.

@@ -164,7 +164,7 @@ impl<'f> IndexableConditions<'f> {
                 | FieldTest::Gte(_)
                 | FieldTest::Lt(_)
                 | FieldTest::Lte(_)
-                | FieldTest::OrNan(_),
+                | FieldTest::OrNonFinite(_),
                 _,
             ) => {
                 self.ranges.extend(name_ordered_field(path));

@@ -153,7 +153,7 @@ fn is_plain(filter: &Filter) -> bool {
         FieldTest::Exists(_)
         | FieldTest::Type(_)
         | FieldTest::Size(_)
-        | FieldTest::OrNan(_)
+        | FieldTest::OrNonFinite(_)
         | FieldTest::StartsWith(_) => true,
         _ => false,
     };

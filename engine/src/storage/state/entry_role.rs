@@ -20,7 +20,7 @@ pub(crate) enum EntryRole {
     /// original values can be decoded from it; `FloatFields` says which numbers were floats.
     Whole(FloatFields),
     /// As `Whole`, but the document cannot be sorted by these fields: a path leads through an array
-    /// of objects, or a decimal's key is [out of
+    /// of objects, a number column holds `-Infinity`, or a decimal's key is [out of
     /// order](crate::document::index::encode::has_unordered_key).
     Unsortable,
     /// As `Whole`, but the original value cannot be decoded from the key. For example, the key

@@ -193,16 +193,8 @@ impl SqlValue {
     /// Fails for a scalar or range that SQL can compute, but a document cannot hold.
     pub fn check_storable(&self) -> SqlResult<()> {
         let days = match self {
-            Self::Numeric(number) if !number.is_finite() => {
-                return Err(error!(
-                    sqlstate::FEATURE_NOT_SUPPORTED,
-                    "{self} cannot be stored in a document; store NULL instead"
-                )
-                .restricted());
-            }
             Self::Structured(range) => {
-                let mut bounds = range.parts.iter().filter(|it| !matches!(it, Self::Numeric(_)));
-                return bounds.try_for_each(Self::check_storable);
+                return range.parts.iter().try_for_each(Self::check_storable);
             }
             Self::Date(days) => *days,
             Self::Timestamp(micros) | Self::TimestampTz(micros) => micros.div_euclid(DAY),

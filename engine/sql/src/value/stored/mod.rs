@@ -26,6 +26,25 @@ impl SqlValue {
         }
     }
 
+    /// Whether it is one of the numbers that JSON lacks: `NaN`, `Infinity` or `-Infinity`.
+    #[inline]
+    pub fn is_non_finite(&self) -> bool {
+        match self {
+            Self::Float(number) => !number.is_finite(),
+            Self::Real(number) => !number.is_finite(),
+            Self::Numeric(number) => !number.is_finite(),
+            _ => false,
+        }
+    }
+
+    /// Whether it is an infinite number, or an array or a composite value that contains one.
+    pub fn has_infinite_number(&self) -> bool {
+        match self {
+            Self::Array(items) | Self::Row(_, items) => items.iter().any(Self::has_infinite_number),
+            other => other.is_non_finite() && !other.is_nan(),
+        }
+    }
+
     /// The value as `to_jsonb` and PostgREST present it.
     pub fn to_json(&self) -> SqlResult<JsonValue> {
         let string = |text: String| JsonValue::String(text.into());
@@ -59,6 +78,7 @@ impl SqlValue {
     pub fn to_stored(&self, column: &SqlType) -> SqlResult<JsonValue> {
         self.check_storable()?;
         Ok(match self {
+            _ if self.is_non_finite() => self.to_json()?,
             Self::Numeric(number) if !number.is_integer() || number.to_integer().is_none() => {
                 let rounded = ExactDecimal::from_float(number.to_float(), STORED_DIGITS_MAX)?;
                 if rounded != *number && *column != SqlType::NUMERIC {
@@ -69,13 +89,6 @@ impl SqlValue {
                     .restricted());
                 }
                 JsonValue::Number(rounded)
-            }
-            Self::Real(_) | Self::Float(_) if !self.float().is_finite() => {
-                return Err(error!(
-                    sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
-                    "{self} cannot be stored in a document; store NULL instead"
-                )
-                .restricted());
             }
             Self::Vector(parts) => {
                 Self::array(parts.iter().map(|x| Self::Real(*x)).collect()).to_json()?

@@ -80,6 +80,9 @@ impl ScannedTable<'_> {
                     let positions = enum_type.labels.iter().cloned().zip(0..).collect();
                     path.set_string_order(StringOrder::Labels(positions));
                 }
+                SqlType::Numeric(_) | SqlType::Float8 if stored.preserves_order() => {
+                    path.mark_number()
+                }
                 _ if stored.preserves_order() => {}
                 _ if !stored.is_plain_text() => return None,
                 // The query sorts this column by its bytes, which is the stored order.

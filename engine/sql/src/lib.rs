@@ -94,9 +94,9 @@ pub use syntax::tokens::{SQL_THREAD_STACK_BYTES, parse_string_literal, split_scr
 pub use syntax::tree::{QualifiedName, SortDirection};
 pub use value::{
     BaseType, CopyInput, CopyStream, DeclaredDomain, DeclaredType, EnumType, ExactDecimal,
-    ItemDecoder, ItemEncoder, JsonOrder, JsonText, JsonValue, ObjectClass, ParameterSpool, RowType,
-    SessionZone, SharedList, SpoolTarget, SpooledItem, SpooledList, SqlMeter, SqlType, SqlValue,
-    StringType, StructuredType, StructuredValue, TextOrder, TimeInterval, TimeKind,
-    TranslatedRegex, UNDECLARED_FIELDS, ValueDecoder, build_prefix_sort_key, build_sort_key,
-    collate_text, translate_regex,
+    IcuCollation, ItemDecoder, ItemEncoder, JsonOrder, JsonText, JsonValue, ObjectClass,
+    ParameterSpool, RowType, SessionZone, SharedList, SpoolTarget, SpooledItem, SpooledList,
+    SqlMeter, SqlType, SqlValue, StringType, StructuredType, StructuredValue, TextOrder,
+    TimeInterval, TimeKind, TranslatedRegex, UNDECLARED_FIELDS, ValueDecoder,
+    build_prefix_sort_key, build_sort_key, collate_text, translate_regex,
 };

@@ -58,9 +58,8 @@ pub struct Catalog {
     policies: SharedMap<u32, Arc<CollectionPolicies>>,
     /// The default fields of each collection that has some, by the collection's ID.
     defaults: SharedMap<u32, Arc<Value>>,
-    /// The references (foreign keys) to each collection, by its ID: the referring collection and
-    /// the index that defines the reference.
-    referrers: SharedMap<u32, Arc<Vec<(u32, Arc<CompiledIndex>)>>>,
+    /// The references (foreign keys) to each collection, by its ID.
+    referrers: SharedMap<u32, Arc<Vec<Referrer>>>,
     marks: RevisionMarks,
     /// The added, renamed and dropped columns that must be applied when older rows are read, by the
     /// collection's ID.
@@ -72,6 +71,9 @@ pub struct Catalog {
 
 /// The encoded records of collections, by ID. `None` stands for a deleted one.
 pub(crate) type WrittenRecords = BTreeMap<u32, Option<Box<[u8]>>>;
+
+/// A collection, and the index that defines one of its references.
+type Referrer = (u32, Arc<CompiledIndex>);
 
 /// One version of a collection, which all catalogs share until it changes.
 #[derive(Debug)]

@@ -118,11 +118,14 @@ fn route_relation(
     route
 }
 
-/// Whether a column is a `name` or a `"char"`, or sorts like one. Documents can order it as `text`.
+/// Whether a column is a `name` or a `"char"`, or has its own collation. Documents can order it as
+/// `text`.
 fn has_name_columns(row_type: &RowType) -> bool {
     let mut types = row_type.declared_types().iter();
     types.any(|it| {
-        it.has_byte_order() || matches!(it.string_type(), Some(StringType::Name | StringType::Char))
+        it.has_byte_order()
+            || it.icu_collation().is_some()
+            || matches!(it.string_type(), Some(StringType::Name | StringType::Char))
     })
 }
 

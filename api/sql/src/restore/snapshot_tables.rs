@@ -78,7 +78,7 @@ fn plan_definitions(
     for statement in needed.list_missing_definitions(shared) {
         let statement = format!("\n{statement};\n");
         // The planner cannot read a table without its schema and types.
-        let kinds = ["schema", "type", "domain", "sequence"];
+        let kinds = ["schema", "collation", "type", "domain", "sequence"];
         if kinds.iter().any(|kind| statement.trim_start().starts_with(&format!("create {kind} "))) {
             catalog.definitions.source.push_str(&statement);
             catalog.definitions.declaration = None;

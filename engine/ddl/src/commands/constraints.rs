@@ -105,7 +105,7 @@ impl DefinitionReader {
         let method = cursor.eat("using").then(|| cursor.read_name()).transpose()?;
         let mut clauses = IndexClauses::default();
         let elements = cursor.read_group(|cursor| {
-            let key = clauses.read_key(cursor)?;
+            let key = clauses.read_key(&self.model, cursor)?;
             cursor.expect("with")?;
             let operator = cursor.eat_any(&["=", "& &"]);
             let operator = operator.ok_or_else(|| {
@@ -516,7 +516,7 @@ impl DefinitionReader {
         }
         let method = cursor.eat("using").then(|| cursor.read_name()).transpose()?;
         let mut clauses = IndexClauses::default();
-        let keys = cursor.read_group(|cursor| clauses.read_key(cursor))?;
+        let keys = cursor.read_group(|cursor| clauses.read_key(&self.model, cursor))?;
         clauses.read_options(cursor)?;
         let included = std::mem::take(&mut clauses.included);
         let has_equal_nulls = clauses.has_equal_nulls;

@@ -56,6 +56,7 @@ impl DefinitionReader {
             "index",
             "type",
             "domain",
+            "collation",
             "sequence",
             "schema",
             "extension",
@@ -79,6 +80,7 @@ impl DefinitionReader {
             self.spend(1)?;
             match kind {
                 "type" | "domain" => self.drop_type(key, is_optional, cascades)?,
+                "collation" => self.drop_collation(key, is_optional, cascades)?,
                 "sequence" => self.drop_sequence(key, is_optional, cascades)?,
                 "schema" => self.drop_schema(&key.name, is_optional, cascades)?,
                 "extension" => {
@@ -360,7 +362,9 @@ impl DefinitionReader {
         let types = model.composite_types.keys().chain(model.domains.keys());
         let types = select(types.chain(model.enums.keys()).collect());
         let views = select(model.views.keys().collect());
-        let objects = tables.iter().chain(&views).chain(&sequences).chain(&types).map(describe_key);
+        let collations = select(model.collations.keys().collect());
+        let objects = tables.iter().chain(&views).chain(&sequences).chain(&types);
+        let objects = objects.chain(&collations).map(describe_key);
         let dependents = objects.chain(functions.iter().cloned()).collect();
         self.report_dependents(&format!("schema {name}"), dependents, cascades)?;
         // The policies are dropped anyway. Removing them first keeps an invalid one from blocking
@@ -382,6 +386,7 @@ impl DefinitionReader {
             }
         }
         types.iter().try_for_each(|key| self.drop_type(key, true, true))?;
+        collations.iter().try_for_each(|key| self.drop_collation(key, true, true))?;
         self.model.grants.forget_schema(name);
         self.model.roles.edit_all(|role| role.grants.forget_schema(name));
         Ok(())

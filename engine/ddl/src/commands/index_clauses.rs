@@ -3,10 +3,12 @@
 use aerodb_sql::{FullName, SqlResult};
 
 use super::annotations::OptionChange;
+use super::collations::report_missing_collation;
 use super::reader::DefinitionReader;
 use super::tables::is_linguistic;
-use crate::model::{AnnotationKind, IndexKey, ObjectName, ObjectPart, PartKind};
-use crate::syntax::cursor::StatementCursor;
+use crate::model::collations::ColumnCollation;
+use crate::model::{AnnotationKind, DefinitionModel, IndexKey, ObjectName, ObjectPart, PartKind};
+use crate::syntax::cursor::{StatementCursor, refuse};
 
 /// The optional clauses of one index, collected while it is parsed.
 #[derive(Default)]
@@ -26,7 +28,11 @@ pub(super) fn read_null_treatment(cursor: &mut StatementCursor<'_>) -> bool {
 
 impl<'c> IndexClauses<'c> {
     /// Reads a key such as `name`, `lower(name) DESC` or `(a + b) NULLS LAST`.
-    pub(super) fn read_key(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<IndexKey> {
+    pub(super) fn read_key(
+        &mut self,
+        model: &DefinitionModel,
+        cursor: &mut StatementCursor<'_>,
+    ) -> SqlResult<IndexKey> {
         let mut ahead = *cursor;
         let is_call = ahead.read_key().is_ok() && ahead.is_at("(");
         let (source, is_expression) = if cursor.is_at("(") {
@@ -41,9 +47,18 @@ impl<'c> IndexClauses<'c> {
         } else {
             (cursor.read_name()?, false)
         };
-        // These options only decide which queries use the index.
-        let collation = if cursor.eat("collate") { cursor.read_key()?.name } else { String::new() };
-        let is_collated = is_linguistic(&collation);
+        // A name that no schema has is taken for a collation of the operating system. Those are
+        // deterministic, and so only decide which queries use the index.
+        let written = if cursor.eat("collate") { Some(cursor.read_key()?) } else { None };
+        let collation = match written.as_ref().map(|key| (key, model.find_collation(key))) {
+            Some((_, Some(ColumnCollation::Named(named)))) => Some(named),
+            Some((key, None)) if model.collations.keys().any(|it| it.name == key.name) => {
+                return Err(report_missing_collation(key));
+            }
+            _ => None,
+        };
+        let collation_name = written.map(|key| key.name).unwrap_or_default();
+        let is_collated = collation.is_none() && is_linguistic(&collation_name);
 
         // Any other word at this position names an operator class, such as `gin_trgm_ops`.
         let has_class =
@@ -58,8 +73,15 @@ impl<'c> IndexClauses<'c> {
         }
         let is_descending = cursor.eat_any(&["asc", "desc"]) == Some("desc");
         let nulls = cursor.eat_any(&["nulls first", "nulls last"]).unwrap_or_default();
-        self.key_options.extend([collation, class_clause, nulls.to_owned()]);
-        Ok(IndexKey { source, is_expression, is_descending, operator_class, is_collated })
+        self.key_options.extend([collation_name, class_clause, nulls.to_owned()]);
+        Ok(IndexKey {
+            source,
+            is_expression,
+            is_descending,
+            operator_class,
+            is_collated,
+            collation,
+        })
     }
 
     /// Reads what can follow the keys, except `WHERE`.
@@ -85,6 +107,17 @@ impl DefinitionReader {
         name: &str,
         clauses: IndexClauses<'_>,
     ) -> SqlResult<()> {
+        // A key does not store a built-in collation with which it overrides that of its column.
+        if let Some(declared) = self.model.tables.get(table)
+            && let Some(index) = declared.indexes.iter().find(|it| it.name == name)
+            && index.restricts_rows()
+            && index.keys.iter().zip(clauses.key_options.iter().step_by(3)).any(|(key, written)| {
+                !written.is_empty() && key.collation.is_none() && declared.is_nondeterministic(key)
+            })
+        {
+            let what = "this collation on a unique key over a nondeterministic column";
+            return Err(refuse(what, "Put the key and its COLLATE clause in parentheses."));
+        }
         let object = ObjectName::Relation(table.clone());
         let part = ObjectPart::new(PartKind::Index, name);
         for (kind, values) in [

@@ -4,6 +4,7 @@ mod annotations;
 mod api_settings;
 pub(crate) mod blocks;
 pub(crate) mod buckets;
+mod collations;
 mod comments;
 mod composite_types;
 mod connection_objects;

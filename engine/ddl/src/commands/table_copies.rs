@@ -21,7 +21,6 @@ use super::reader::DefinitionReader;
 use super::script::{ScriptStatement, classify_script, find_block_body};
 use super::tables::USE_COLLECTION_API;
 use crate::derivation::validate::run_probe;
-use crate::model::collations::derive_collation;
 use crate::model::partitions::BOUNDS_CHECK;
 use crate::model::roles::DEFAULT_GRANTEES;
 use crate::model::{
@@ -200,7 +199,7 @@ impl DefinitionReader {
             let column_type = self.read_type(&mut StatementCursor::new(&written, &tokens));
             let column_type = column_type.map_err(|error| start.locate(error))?;
             let collation =
-                self.model.normalize_collation(&column_type, derive_collation(declared));
+                self.model.normalize_collation(&column_type, self.model.derive_collation(declared));
             let name = name.clone();
             let source = ValueSource::Plain;
             Ok(ModelColumn {

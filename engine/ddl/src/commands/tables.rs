@@ -1,17 +1,18 @@
 //! `CREATE TABLE` and `ALTER TABLE`.
 
 use aerodb_engine::COLLECTIONS_MAX;
-use aerodb_proto::SqlCollation;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{CatalogObject, list_row_references};
 use aerodb_sql::{CodeFacts, CodeFeature, FullName, SqlError, SqlResult};
 
 use super::annotations::OptionChange;
+use super::collations::report_missing_collation;
 use super::dependencies::DefinitionKind;
 use super::postgres_rules::{read_client_history, read_storage_parameters};
 use super::reader::DefinitionReader;
 use super::type_changes::read_new_key;
 use crate::derivation::records::describe_column;
+use crate::model::collations::ColumnCollation;
 use crate::model::column_edits::ColumnEdit;
 use crate::model::names::is_app_schema;
 use crate::model::{
@@ -256,7 +257,7 @@ impl DefinitionReader {
         let column = ModelColumn {
             name: name.clone(),
             column_type,
-            collation: SqlCollation::OfType,
+            collation: ColumnCollation::OfType,
             is_not_null,
             source,
             stored_form: None,
@@ -309,19 +310,26 @@ impl DefinitionReader {
         key: &FullName,
         name: &str,
     ) -> SqlResult<bool> {
-        let mut ahead = *cursor;
-        if !ahead.eat("collate") {
+        let start = *cursor;
+        if !cursor.eat("collate") {
             return Ok(false);
         }
         let column_type = self.edit_column(key, name)?.column_type.clone();
-        let can_sort_bytes = self.model.find_type_collation(&column_type).is_some();
-        let wanted = if ahead.read_key()?.name == "C" && can_sort_bytes {
-            *cursor = ahead;
-            SqlCollation::Bytes
-        } else {
-            read_collation(cursor)?;
-            SqlCollation::Linguistic
+        let written = cursor.read_key()?;
+        let wanted = match self.model.find_collation(&written) {
+            Some(found) => found,
+            None if is_linguistic(&written.name) => ColumnCollation::Linguistic,
+            None => {
+                let hint = "Remove it, or use an ICU collation such as \"de-x-icu\".";
+                return Err(start.locate(advise(report_missing_collation(&written), hint)));
+            }
         };
+        if wanted != ColumnCollation::Linguistic
+            && self.model.find_type_collation(&column_type).is_none()
+        {
+            let what = format!("the collation \"{}\" on a column of this type", written.name);
+            return Err(start.locate(refuse(&what, "Use text or varchar.")));
+        }
         let collation = self.model.normalize_collation(&column_type, wanted);
         self.edit_column(key, name)?.collation = collation;
         self.is_stale = true;
@@ -673,7 +681,7 @@ impl DefinitionReader {
                 self.edit_table(key, USE_COLLECTION_API)?.inexact_columns.remove(&name);
                 self.is_stale = true;
                 self.revalidates_all = true;
-                self.edit_column(key, &name)?.collation = SqlCollation::OfType;
+                self.edit_column(key, &name)?.collation = ColumnCollation::OfType;
                 self.apply_collation(cursor, key, &name)?;
                 if cursor.eat("using") {
                     cursor.read_expression(&[","])?;
@@ -700,7 +708,7 @@ pub(super) fn is_linguistic(name: &str) -> bool {
     matches!(name.split(['-', '_', '.']).next(), Some("default" | "en" | "und" | "unicode"))
 }
 
-/// Reads a `COLLATE` clause, if there is one. It must name the default order.
+/// Reads the `COLLATE` clause of an attribute, if there is one. It must name the default order.
 pub(super) fn read_collation(cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
     let start = *cursor;
     if !cursor.eat("collate") {

@@ -128,6 +128,7 @@ pub(super) fn has_same_code(before: &DefinitionModel, after: &DefinitionModel) -
         && before.grants == after.grants
         && before.roles == after.roles
         && before.enums == after.enums
+        && before.collations == after.collations
         && before.domains == after.domains
         && before.composite_types == after.composite_types
         && before.views == after.views
@@ -237,6 +238,7 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         native_collections,
         service_policies,
         event_triggers,
+        collations,
         enums,
         domains,
         composite_types,
@@ -277,6 +279,7 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         && *native_collections == after.native_collections
         && *service_policies == after.service_policies
         && *event_triggers == after.event_triggers
+        && *collations == after.collations
 }
 
 /// Whether the models have the same roles, schemas and grants. A schema that only one of them has

@@ -38,7 +38,7 @@ pub(crate) fn describe_native(model: &DefinitionModel, name: &str) -> Option<Sql
 }
 
 /// Those of the sequences `keys` that exist and are not ID counters.
-pub(super) fn list_sequences<'k>(
+pub(crate) fn list_sequences<'k>(
     model: &DefinitionModel,
     keys: impl Iterator<Item = &'k FullName>,
 ) -> Vec<SqlSequence> {
@@ -77,6 +77,7 @@ pub(crate) fn describe_definitions(
     let schemas = schemas.chain(model.describe_storage_usage()).collect();
     SqlDefinitions {
         schemas,
+        collations: model.collations.values().map(|it| it.encode()).collect(),
         enums: enums.collect(),
         statement_timeouts_ms: model.statement_timeouts_ms.clone(),
         parameter_defaults: model.parameter_defaults.clone(),
@@ -380,7 +381,8 @@ pub(crate) fn describe_column(
     SqlColumn {
         name: column.name.clone(),
         sql_type: render_type(base),
-        collation: column.collation.into(),
+        collation: column.collation.encode().into(),
+        named_collation: column.collation.as_named().map(|it| it.encode()),
         not_null: column.is_not_null || domain.is_some_and(|domain| domain.is_not_null),
         source: source.into(),
         expression,

@@ -4,7 +4,8 @@
 //! serializable, so no conflict can escape it. The triggers and their functions exist only in the
 //! stored records, never in the model or in project files.
 //!
-//! Examples are `EXCLUDE USING gist (room WITH =, during WITH &&)` and `UNIQUE` on an array column.
+//! Examples are `EXCLUDE USING gist (room WITH =, during WITH &&)`, and `UNIQUE` on an array column
+//! or under a nondeterministic collation.
 
 use aerodb_proto::{Index, IndexField, NativeTable, SqlFunctionSource};
 use aerodb_sql::base::sqlstate;
@@ -30,6 +31,9 @@ pub(crate) fn lacks_native_form(
     table: &ModelTable,
     index: &ModelIndex,
 ) -> bool {
+    if index.is_unique && table.has_nondeterministic_key(index) {
+        return true;
+    }
     let mut columns = index.list_columns().filter_map(|name| table.find_column(name));
     !index.operators.is_empty()
         || index.is_unique
@@ -96,6 +100,7 @@ fn add_lookup_index(
     let mut columns = columns.filter(|column| {
         let name = render_type(model.resolve_type(&column.column_type));
         column.name != "id"
+            && column.collation.is_deterministic()
             && table.primary_key != [column.name.as_str()]
             && TYPES.contains(&name.split('(').next().unwrap_or_default())
             && !name.ends_with("[]")
@@ -148,10 +153,18 @@ impl RowConstraint<'_> {
 
     fn list_keys(&self, row: &str) -> impl Iterator<Item = String> {
         self.index.keys.iter().map(move |key| {
-            if key.is_expression {
+            let value = if key.is_expression {
                 self.qualify(&key.source, row)
             } else {
                 format!("{row}.{}", quote_always(&key.source))
+            };
+            // A column's nondeterministic collation is named too, so that changing it makes this a
+            // new constraint, whose rows are verified.
+            match self.table.find_key_collation(key) {
+                Some(it) if key.collation.is_some() || !it.is_deterministic() => {
+                    format!("({value} collate {})", quote_key(&it.key))
+                }
+                _ => value,
             }
         })
     }
@@ -206,6 +219,16 @@ impl RowConstraint<'_> {
                 && index.restricts_rows()
                 && RowConstraint { key: self.key, table, index }.render_violation()
                     == self.render_violation()
+        })
+    }
+
+    /// Whether its keys have the same collations in `table`, an earlier state of its table.
+    pub(crate) fn keeps_collations_of(&self, table: &ModelTable) -> bool {
+        table.indexes.iter().filter(|index| index.name == self.index.name).all(|index| {
+            let mut pairs = index.keys.iter().zip(&self.index.keys);
+            pairs.all(|(old, new)| {
+                table.find_key_collation(old) == self.table.find_key_collation(new)
+            })
         })
     }
 
@@ -319,6 +342,7 @@ pub(crate) fn list_conflicts(
     let is_plain = |index: &ModelIndex| {
         index.is_unique
             && !index.has_equal_nulls
+            && !table.has_nondeterministic_key(index)
             && index.condition.is_none()
             && index.list_columns().filter(|name| is_scalar(name)).count() == index.keys.len()
     };

@@ -14,7 +14,7 @@ use aerodb_sql::{
     CatalogHost, CompiledJsonSchema, ConnectionSettings, FullName, QueryResult, RoleHost, ScanHost,
     ScanPage, ScanRequest, SessionZone, SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter,
     SqlResult, SqlSession, SqlStatement, SqlType, SqlValue, SystemCatalog, SystemContext,
-    WithoutCursors, WithoutDefinitions, WithoutLocks, WithoutSequences, WithoutServices,
+    TextOrder, WithoutCursors, WithoutDefinitions, WithoutLocks, WithoutSequences, WithoutServices,
     WithoutSession, WithoutStatements, WithoutStatistics, WithoutTransactions, WithoutWrites,
 };
 
@@ -64,8 +64,42 @@ pub(crate) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlR
             return Err(refuse(&what, "Put the key on a generated text column."));
         }
     }
+    check_collations(model, table)?;
     table.check_partitions()?;
     check_foreign_keys(model, table)
+}
+
+/// Refuses the keys that would compare stored strings although their collation says otherwise.
+fn check_collations(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {
+    let has_nondeterministic = |table: &ModelTable, names: &[String]| {
+        let mut columns = names.iter().filter_map(|name| table.find_column(name));
+        columns.any(|column| !column.collation.is_deterministic())
+    };
+    let mut primary_indexes = table.indexes.iter().filter(|index| index.is_primary);
+    if has_nondeterministic(table, &table.primary_key)
+        || primary_indexes.any(|index| table.has_nondeterministic_key(index))
+    {
+        let what = "a primary key with a nondeterministic collation";
+        return Err(refuse(what, "Use a unique constraint."));
+    }
+    for key in &table.foreign_keys {
+        let target = model.tables.get(&key.table);
+        if has_nondeterministic(table, &key.columns)
+            || target.is_some_and(|target| has_nondeterministic(target, &key.referred))
+        {
+            let what = "a foreign key with a nondeterministic collation";
+            return Err(refuse(what, "Reference the primary key."));
+        }
+    }
+    if let Some(partitioning) = &table.partitioning
+        && table
+            .list_read_collations(&partitioning.key)
+            .iter()
+            .any(|it| it.order != TextOrder::Bytes)
+    {
+        return Err(refuse("a partition key with an ICU collation", "Use the default collation."));
+    }
+    Ok(())
 }
 
 /// Whether a column, attribute or domain has the built-in type `wanted`.

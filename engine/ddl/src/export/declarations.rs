@@ -45,7 +45,8 @@ impl DeclaredTable {
 
     /// The `CREATE INDEX` statement of one of its indexes.
     pub fn render_index(&self, index: &SqlIndexDeclaration) -> String {
-        render_index(&decode_index(index), &quote_key(&self.key))
+        // The record was encoded from a loaded model, so it can be decoded.
+        decode_index(index).map(|it| render_index(&it, &quote_key(&self.key))).unwrap_or_default()
     }
 
     /// Returns the name under which the table's collection stores `index`. It does not check that

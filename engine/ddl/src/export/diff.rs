@@ -291,12 +291,14 @@ impl CatalogPair<'_> {
                 vec![statement]
             }),
             ObjectKind::Type if self.old.composite_types.contains_key(key) => None,
-            // An enum or a domain is never replaced, because that would drop its columns.
-            ObjectKind::Type => Some(self.render_added_labels(key).unwrap_or_else(|| {
-                let what = new.describe();
-                self.warnings.push(format!("{what} has changed; add the statements for it"));
-                Vec::new()
-            })),
+            // An enum, domain or collation is never replaced, because that would drop its columns.
+            ObjectKind::Type | ObjectKind::Collation => {
+                Some(self.render_added_labels(key).unwrap_or_else(|| {
+                    let what = new.describe();
+                    self.warnings.push(format!("{what} has changed; add the statements for it"));
+                    Vec::new()
+                }))
+            }
             _ => None,
         };
         statements.map_or(ObjectChange::Replace, ObjectChange::Alter)
@@ -375,7 +377,7 @@ impl CatalogPair<'_> {
     }
 }
 
-/// Whether `object` is a role, membership, schema, type or sequence, which a table can need.
+/// Whether `object` is something that a table can need, such as a role, schema or type.
 fn is_table_prerequisite(object: &SchemaObject) -> bool {
     object.kind < ObjectKind::Table
 }

@@ -12,7 +12,7 @@ use crate::model::{
     ColumnType, DefinitionModel, ModelIndex, ModelTable, ModelView, ValueSource, describe_key,
 };
 use crate::rendering::{
-    list_names, quote_key, quote_name, quote_string, render_check, render_column,
+    list_names, quote_key, quote_name, quote_string, render_check, render_collation, render_column,
     render_constraints, render_index, render_policy, render_steps, render_table_head, render_type,
 };
 
@@ -22,6 +22,7 @@ pub(super) enum ObjectKind {
     Role,
     Membership,
     Schema,
+    Collation,
     Type,
     Sequence,
     Table,
@@ -105,6 +106,10 @@ pub(super) fn list_objects(
 ) -> SqlResult<Vec<SchemaObject>> {
     let mut objects = Vec::new();
     add_roles_and_schemas(model, &mut objects);
+    objects.extend(model.collations.iter().map(|(key, collation)| {
+        let drop = format!("drop collation {}", quote_key(key));
+        SchemaObject::new((ObjectKind::Collation, key, ""), render_collation(collation), drop)
+    }));
     add_types(model, &mut objects);
     add_sequences(model, &mut objects);
     for (key, table) in &model.tables {

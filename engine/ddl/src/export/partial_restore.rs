@@ -56,7 +56,8 @@ fn list_subjects(script: &str) -> Vec<(FullName, &str)> {
     statements.filter_map(|statement| Some((find_subject(statement)?, statement))).collect()
 }
 
-/// The function, type, sequence or view that a statement is about. A schema has an empty name.
+/// The function, type, collation, sequence or view that a statement is about. A schema has an empty
+/// name.
 fn find_subject(statement: &str) -> Option<FullName> {
     let tokens = tokenize(statement);
     let mut cursor = StatementCursor::new(statement, &tokens);
@@ -65,7 +66,7 @@ fn find_subject(statement: &str) -> Option<FullName> {
         cursor.expect("on domain").ok()?;
         return cursor.read_key().ok();
     }
-    if cursor.eat("comment on column") {
+    if cursor.eat_any(&["comment on column", "create collation"]).is_some() {
         return cursor.read_key().ok();
     }
     // `DROP` names an object in the same way as `COMMENT ON`.

@@ -43,7 +43,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::column_fields::{choose_fields, name_preferred_field};
 use aerodb_engine::sql::StoredTrigger;
-use aerodb_proto::{SqlApiSettings, SqlCollation, SqlEventTrigger, SqlSequenceBounds};
+use aerodb_proto::{SqlApiSettings, SqlEventTrigger, SqlSequenceBounds};
 use aerodb_sql::base::{SharedMap, sqlstate};
 pub(crate) use aerodb_sql::catalog::names::choose_name;
 use aerodb_sql::{FullName, SqlError, SqlResult};
@@ -57,6 +57,7 @@ pub(crate) use identities::{
 pub(crate) use index::{NameIndex, list_keys};
 pub(crate) use views::ModelView;
 
+use collations::{ColumnCollation, NamedCollation};
 use grants::GrantSet;
 use names::{free_name, is_app_schema};
 use roles::RoleSet;
@@ -93,6 +94,7 @@ pub(crate) struct DefinitionModel {
     pub(crate) parameter_defaults: Vec<aerodb_proto::SqlParameterDefault>,
     /// The `statement_timeout` of roles.
     pub(crate) statement_timeouts_ms: BTreeMap<String, u64>,
+    pub(crate) collations: BTreeMap<FullName, NamedCollation>,
     pub(crate) enums: BTreeMap<FullName, Vec<String>>,
     pub(crate) domains: BTreeMap<FullName, ModelDomain>,
     /// The names and types of the fields of each composite type.
@@ -206,7 +208,7 @@ pub struct ModelColumn {
     pub name: String,
     pub(crate) column_type: ColumnType,
     /// It is `OfType` unless the column sorts differently from its type.
-    pub(crate) collation: SqlCollation,
+    pub(crate) collation: ColumnCollation,
     /// It has its own `NOT NULL` constraint.
     pub is_not_null: bool,
     pub(crate) source: ValueSource,
@@ -269,6 +271,8 @@ pub(crate) struct IndexKey {
     pub(crate) operator_class: String,
     /// It has a `COLLATE` clause with the linguistic order.
     pub(crate) is_collated: bool,
+    /// The collation of its `COLLATE` clause, unless that is the linguistic order or `C`.
+    pub(crate) collation: Option<NamedCollation>,
 }
 
 impl DefinitionModel {
@@ -374,7 +378,7 @@ impl ModelColumn {
         Self {
             name: name.to_owned(),
             column_type: ColumnType { element, is_array: false },
-            collation: SqlCollation::OfType,
+            collation: ColumnCollation::OfType,
             is_not_null: false,
             source: ValueSource::Plain,
             stored_form: None,

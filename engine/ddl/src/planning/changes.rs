@@ -254,7 +254,9 @@ fn add_row_constraints(
                     describe_key(key)
                 );
                 // A new name changes the function, but not what the rows satisfy.
+                let earlier = old.model.tables.get(table.stored_key.as_ref().unwrap_or(key));
                 let is_renamed = constraint.index.origin.is_none()
+                    && earlier.is_none_or(|it| constraint.keeps_collations_of(it))
                     && (!table.column_edits.is_empty() || table.stored_key.is_some());
                 if !is_renamed && !is_stored {
                     unverified.insert(key.clone(), reason);

@@ -112,7 +112,7 @@ fn apply_phase(
 fn can_retry(statement: &ScriptStatement<'_>, failure: &DefinitionError) -> bool {
     matches!(
         &*statement.command,
-        "CREATE VIEW" | "CREATE FUNCTION" | "CREATE AGGREGATE" | "CREATE TYPE"
+        "CREATE VIEW" | "CREATE FUNCTION" | "CREATE AGGREGATE" | "CREATE TYPE" | "CREATE COLLATION"
     ) && matches!(
         failure.error.code,
         sqlstate::UNDEFINED_TABLE | sqlstate::UNDEFINED_OBJECT | sqlstate::UNDEFINED_FUNCTION
@@ -200,7 +200,7 @@ fn find_phase(statement: &ScriptStatement<'_>) -> LoadPhase {
         (_, "DEFAULT PRIVILEGES") => LoadPhase::DefaultPrivileges,
         // A composite type can contain the row type of a table.
         ("ALTER", "TYPE") if can_follow_tables(statement) => LoadPhase::SequencesAndTypeChanges,
-        (_, "TYPE") | ("DO", _) => LoadPhase::Types,
+        (_, "TYPE" | "COLLATION") | ("DO", _) => LoadPhase::Types,
         (_, "DOMAIN") => LoadPhase::Domains,
         ("CREATE" | "DROP", "TABLE") => LoadPhase::Tables,
         ("CREATE" | "DROP", "SEQUENCE") => LoadPhase::SequencesAndTypeChanges,

@@ -235,8 +235,15 @@ pub(crate) fn recollates_constraint(
     before: &SqlColumn,
     after: &SqlColumn,
 ) -> bool {
-    if before.collation == after.collation {
+    if before.collation == after.collation && before.named_collation == after.named_collation {
         return false;
+    }
+    // Project files can give a collation other rules. Its unique keys then keep their triggers.
+    if let (Some(old), Some(new)) = (&before.named_collation, &after.named_collation)
+        && old.name == new.name
+        && new.is_nondeterministic
+    {
+        return true;
     }
     let checks = table.checks.iter().map(|check| &check.expression);
     let conditions = table.indexes.iter().filter_map(|index| index.condition.as_ref());

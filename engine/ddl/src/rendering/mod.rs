@@ -10,13 +10,14 @@ pub(crate) mod settings;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::sql::StoredTrigger;
-use aerodb_proto::{SqlCollation, SqlDefinitions, SqlGrantObject, SqlTableSchema, SqlViewSource};
-use aerodb_sql::{FullName, TriggerState};
+use aerodb_proto::{SqlDefinitions, SqlGrantObject, SqlTableSchema, SqlViewSource};
+use aerodb_sql::{FullName, TextOrder, TriggerState};
 use settings::{CLIENT_HISTORY, CONVERTED_MARK, POSTGRES_RULES_ON};
 
 pub(crate) use aerodb_sql::catalog::names::{quote_always, quote_key, quote_name, quote_string};
 pub(crate) use comments::{RoutineHead, render_comment, render_comment_target};
 
+use crate::model::collations::{BUILT_IN_SCHEMA, ColumnCollation, NamedCollation};
 use crate::model::grants::{
     DefaultGrant, FutureKind, GrantObject, GrantSet, GrantState, TABLE_PRIVILEGES,
 };
@@ -315,12 +316,28 @@ pub(crate) fn render_column(model: &DefinitionModel, column: &ModelColumn) -> St
 
 /// The type of `column`, with a `COLLATE` clause if it needs one.
 pub(crate) fn render_collated_type(column: &ModelColumn) -> String {
-    let clause = match column.collation {
-        SqlCollation::OfType => "",
-        SqlCollation::Linguistic => " collate \"default\"",
-        SqlCollation::Bytes => " collate \"C\"",
+    let clause = match &column.collation {
+        ColumnCollation::OfType => String::new(),
+        ColumnCollation::Linguistic => " collate \"default\"".to_owned(),
+        ColumnCollation::Bytes => " collate \"C\"".to_owned(),
+        ColumnCollation::Named(named) => render_collate_clause(named),
     };
-    render_type(&column.column_type) + clause
+    render_type(&column.column_type) + &clause
+}
+
+fn render_collate_clause(NamedCollation { key, .. }: &NamedCollation) -> String {
+    let name = if key.schema == BUILT_IN_SCHEMA { quote_name(&key.name) } else { quote_key(key) };
+    format!(" collate {name}")
+}
+
+pub(crate) fn render_collation(collation: &NamedCollation) -> String {
+    let provider = if collation.order == TextOrder::Bytes { "libc" } else { "icu" };
+    let determinism = if collation.is_deterministic() { "" } else { ", deterministic = false" };
+    format!(
+        "create collation {} (provider = {provider}, locale = {}{determinism})",
+        quote_key(&collation.key),
+        quote_string(&collation.locale)
+    )
 }
 
 pub(crate) fn render_constraints(table: &ModelTable) -> Vec<String> {
@@ -400,6 +417,7 @@ fn render_keys(keys: &[IndexKey]) -> String {
         let mut sql =
             if key.is_expression { format!("({})", key.source) } else { quote_name(&key.source) };
         sql.extend(key.is_collated.then_some(" collate \"default\""));
+        sql.extend(key.collation.as_ref().map(render_collate_clause));
         if has_meaningful_class(key) {
             sql += &format!(" {}", quote_name(&key.operator_class));
         }
@@ -456,6 +474,7 @@ pub(crate) fn render_definitions(model: &DefinitionModel) -> String {
     }
     statements.extend(access::render_role_access(model));
     statements.extend(model.publication.render());
+    statements.extend(model.collations.values().map(render_collation));
     for (key, labels) in &model.enums {
         let labels = labels.iter().map(|label| quote_string(label)).collect::<Vec<_>>().join(", ");
         statements.push(format!("create type {} as enum ({labels})", quote_key(key)));

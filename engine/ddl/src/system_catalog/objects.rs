@@ -30,8 +30,8 @@ pub(super) use constraints::{ConstraintEntry, ConstraintKind};
 pub(super) use extensions::{CORE_EXTENSION, find_extension_oid, find_provider};
 pub(super) use indexes::{KeyOptions, OperatorClass};
 pub(super) use namespaces::{
-    OWNER, SearchPath, find_bundled_version, find_event_trigger_oid, find_extension_version,
-    find_publication_oid, list_search_schemas, print_name,
+    OWNER, SearchPath, derive_collation_oid, find_bundled_version, find_event_trigger_oid,
+    find_extension_version, find_publication_oid, list_search_schemas, print_name,
 };
 pub(super) use privileges::{Grant, PRIVILEGE_LETTERS, is_superuser, print_acl, print_owned_acl};
 pub(super) use relations::{RelationEntry, RelationKind};

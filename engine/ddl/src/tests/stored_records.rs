@@ -291,6 +291,27 @@ fn dumps_and_diffs_have_comments() {
 }
 
 #[test]
+fn named_collations_survive_records_and_files() {
+    let script = r#"create collation folded
+          (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+        create collation plain from "C";
+        create table t (a text collate folded unique, b text collate "sv-x-icu", c text);
+        create unique index by_c on t (c collate folded)"#;
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, script);
+    check_round_trip(&stored);
+    let files = render_files(&stored);
+    for expected in [
+        "(provider = icu, locale = 'und-u-ks-level2', deterministic = false)",
+        "(provider = libc, locale = 'C')",
+        r#"b text collate "sv-x-icu""#,
+        "(c collate ",
+    ] {
+        assert!(files.contains(expected), "{expected} in {files}");
+    }
+}
+
+#[test]
 fn a_column_keeps_its_collation() {
     let script = "create table t (a name, b text);
         create table copied as select a::text, b::name from t with no data";

@@ -36,7 +36,7 @@ mod sizes;
 mod structured;
 pub(crate) mod system;
 mod templates;
-mod text;
+pub(crate) mod text;
 pub(crate) mod text_search;
 mod time;
 pub(crate) mod untyped_parameters;
@@ -429,6 +429,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         arrays::register,
         time::clock::register,
         text::binary_strings::register,
+        text::collation_keys::register,
         crypto::register,
         time::datetime::register,
         numbers::discrete_math::register,

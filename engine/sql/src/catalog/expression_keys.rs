@@ -10,7 +10,7 @@ use crate::catalog::{DOCUMENT_ID_COLUMN, TableDefinition};
 use crate::syntax::commands::definitions::parse_standalone;
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tokens::tokenize;
-use crate::syntax::tree::{SyntaxExpr, TypeSyntax};
+use crate::syntax::tree::{COLLATE_OPERATOR, SyntaxExpr, TypeSyntax};
 use crate::value::SqlType;
 
 /// A constraint that has an expression among its keys, a condition, or no index.
@@ -81,6 +81,20 @@ fn is_session_independent(table: &TableDefinition, key: &ProgramSyntax) -> bool 
     })
 }
 
+/// Whether different values of `key` may be equal, because of a nondeterministic collation.
+fn may_be_nondeterministic(table: &TableDefinition, key: &ProgramSyntax) -> bool {
+    list_subexpressions(key).iter().any(|part| match part {
+        SyntaxExpr::Name(names, _) => {
+            let mut columns = table.columns.iter().zip(&table.declared_types);
+            columns.any(|(column, declared)| {
+                Some(&column.name) == names.last() && declared.collation.is_nondeterministic()
+            })
+        }
+        SyntaxExpr::Operator(symbol, ..) => symbol == COLLATE_OPERATOR,
+        _ => false,
+    })
+}
+
 impl KeySearch {
     /// Builds the search for `key`. `parse` must parse an expression over a row of `table`.
     pub(crate) fn new(
@@ -99,7 +113,10 @@ impl KeySearch {
             let variable = format!("aerodb key {at}");
             conditions.push(format!("(({expression}) {operator} {})", quote_always(&variable)));
             variables.push(variable);
-            if operator == equals && is_session_independent(table, &keys[at]) {
+            if operator == equals
+                && is_session_independent(table, &keys[at])
+                && !may_be_nondeterministic(table, &keys[at])
+            {
                 locked_keys.push(at);
             }
         }

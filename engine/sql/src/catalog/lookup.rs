@@ -13,7 +13,7 @@ use crate::catalog::{SqlTable, SqlView, TableDefinition, TableField, system};
 use crate::syntax::keywords::{ColumnSource, IndexKind};
 use crate::syntax::sql_json::SQL_JSON_FUNCTIONS;
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
-use crate::value::{DeclaredType, SqlType};
+use crate::value::{DeclaredType, SqlType, TextOrder};
 
 /// The maximum length of a table's name, as in PostgreSQL.
 const TABLE_NAME_BYTES_MAX: usize = 63;
@@ -30,6 +30,23 @@ fn name_id_sequence(table: &TableDefinition) -> Option<FullName> {
 }
 
 impl SqlCatalog {
+    /// The order of a built-in or user-defined collation.
+    pub(crate) fn find_collation(
+        &self,
+        name: &QualifiedName,
+        path: SearchPath<'_>,
+    ) -> SqlResult<TextOrder> {
+        if matches!(name.schema.as_deref(), None | Some("pg_catalog"))
+            && let Some(order) = TextOrder::find_built_in(&name.name)
+        {
+            return Ok(order);
+        }
+        let order = expand_search_path(name, path).find_map(|key| self.collations.get(&key));
+        order.copied().ok_or_else(|| {
+            error!(sqlstate::UNDEFINED_OBJECT, "collation \"{name}\" does not exist")
+        })
+    }
+
     /// A table that can be written to.
     pub(crate) fn find_table(
         &self,

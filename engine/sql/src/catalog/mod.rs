@@ -85,6 +85,8 @@ pub struct SqlCatalog {
     pub(crate) domains: BTreeMap<FullName, Arc<SqlTable>>,
     /// All domains, with or without constraints.
     pub(crate) declared_domains: BTreeMap<FullName, DeclaredType>,
+    /// The collations that `CREATE COLLATION` has defined.
+    pub collations: BTreeMap<FullName, crate::value::TextOrder>,
     sequences: SharedMap<FullName, ()>,
     /// The table of each partition.
     partitions: SharedMap<FullName, FullName>,

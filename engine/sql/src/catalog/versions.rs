@@ -42,11 +42,12 @@ fn are_same_overloads(left: &[Arc<SqlFunction>], right: &[Arc<SqlFunction>]) -> 
 }
 
 impl SqlCatalog {
-    /// Whether both catalogs have the same extensions and domains. A change of these can affect
-    /// any definition.
+    /// Whether both catalogs have the same extensions, collations and domains. A change of these
+    /// can affect any definition.
     fn has_same_environment(&self, other: &Self) -> bool {
         let mut domains = self.domains.values().zip(other.domains.values());
         self.extensions == other.extensions
+            && self.collations == other.collations
             && self.declared_domains == other.declared_domains
             && self.domains.keys().eq(other.domains.keys())
             && domains.all(|(left, right)| {
@@ -118,6 +119,12 @@ impl SqlCatalog {
             let mut types = function.parameter_types.iter().chain([&function.result]);
             function.has_column_types() || types.any(|it| it.contains_row(&table.row_type))
         })
+    }
+
+    /// Whether the composite type or domain `schema.name` may contain a row of `table`.
+    pub fn may_type_use(&self, schema: &str, name: &str, table: &SqlTable) -> bool {
+        let found = self.types.get(&FullName::new(schema, name));
+        found.is_some_and(|it| it.contains_row(&table.row_type))
     }
 
     /// The IDs of the tables and views whose triggers differ from those in `other`.

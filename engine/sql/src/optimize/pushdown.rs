@@ -2,6 +2,8 @@
 //! result. [`estimate_access_class`] predicts the resulting index use without rewriting the plan.
 
 use crate::base::limits::{PLAN_NODES_MAX, with_stack};
+use crate::builtins::find_overloads;
+use crate::builtins::text::collation_keys::ENCODE_KEY;
 use crate::optimize::joins::optimize_join;
 use crate::optimize::{filter, optimize, reads_any, substitute};
 use crate::plan::walk::count_copied_nodes;
@@ -95,7 +97,13 @@ fn can_push_below_aggregate(
     keys: &[BoundExpr],
     calls: &[AggregateCall],
 ) -> bool {
-    !keys.is_empty() && !condition.reads(|slot| calls.iter().any(|call| call.slot == slot))
+    // Under a nondeterministic collation, the rows of a group have different strings.
+    let encoders = find_overloads(ENCODE_KEY);
+    let mut is_collated =
+        |kind: &ExprKind| matches!(kind, ExprKind::BuiltIn(it) if encoders.contains(*it));
+    !keys.is_empty()
+        && !keys.iter().any(|key| key.any(&mut is_collated))
+        && !condition.reads(|slot| calls.iter().any(|call| call.slot == slot))
 }
 
 /// Whether `condition` keeps or removes whole partitions of every window. `carried` lists the input

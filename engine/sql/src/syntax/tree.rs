@@ -9,8 +9,9 @@ use crate::syntax::keywords::RowOperation;
 pub use crate::value::SortDirection;
 use crate::value::{SqlType, SqlValue};
 
-/// The operator for a linguistic `COLLATE` clause. Like all operators in brackets, it keeps the
-/// column name of its operand.
+/// The operator for a `COLLATE` clause. After the value, it has literals with the name and the
+/// optional schema of the collation. Like all operators in brackets, it keeps the column name of
+/// the value.
 pub(crate) const COLLATE_OPERATOR: &str = "[collate]";
 
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use crate::base::FullName;
-use crate::value::{JsonOrder, RowType, SqlType, SqlValue};
+use crate::value::{IcuCollation, JsonOrder, RowType, SqlType, SqlValue};
 
 /// The length of the type `name`.
 const NAME_BYTES_MAX: usize = 63;
@@ -33,8 +33,14 @@ pub enum TextOrder {
     Char,
     /// By bytes. This is the collation `C` of a `name`, and of the strings computed from one.
     Bytes,
-    /// By a linguistic collation that a `COLLATE` clause names.
+    /// By the ICU collation of a column.
+    Icu(IcuCollation),
+    /// By the database's collation, which a `COLLATE` clause names.
     Explicit,
+    /// By an ICU collation that a `COLLATE` clause names.
+    ExplicitIcu(IcuCollation),
+    /// By bytes, because of `COLLATE "C"`.
+    ExplicitBytes,
     /// By the order of each field. Only a sort key has this: a row with a field such as a `name`.
     Fields,
 }
@@ -44,7 +50,39 @@ impl TextOrder {
         matches!(self, Self::Database | Self::Explicit)
     }
 
-    /// Whether `value_type` is a row, or an array of rows, whose fields can be ordered by bytes.
+    /// The same order as that of a `COLLATE` clause, which prevails over those of columns.
+    pub(crate) fn to_explicit(self) -> Self {
+        match self {
+            Self::Database => Self::Explicit,
+            Self::Bytes => Self::ExplicitBytes,
+            Self::Icu(collation) => Self::ExplicitIcu(collation),
+            other => other,
+        }
+    }
+
+    /// The inverse of [`Self::to_explicit`]. Strings are compared only in such an order.
+    pub(crate) fn to_implicit(self) -> Self {
+        match self {
+            Self::Explicit => Self::Database,
+            Self::ExplicitBytes => Self::Bytes,
+            Self::ExplicitIcu(collation) => Self::Icu(collation),
+            other => other,
+        }
+    }
+
+    pub(crate) fn as_icu(self) -> Option<IcuCollation> {
+        match self {
+            Self::Icu(collation) | Self::ExplicitIcu(collation) => Some(collation),
+            _ => None,
+        }
+    }
+
+    /// Whether different strings can be equal.
+    pub(crate) fn is_nondeterministic(self) -> bool {
+        self.as_icu().is_some_and(|it| !it.is_deterministic())
+    }
+
+    /// Whether `value_type` is a row, or an array of rows, whose fields can have their own order.
     pub(crate) fn varies_by_field(value_type: &SqlType) -> bool {
         let element = value_type.element().unwrap_or(value_type);
         let SqlType::Row(row) = element else { return *element == SqlType::Record };
@@ -52,14 +90,14 @@ impl TextOrder {
             || row.fields.iter().any(|(_, field)| Self::varies_by_field(field))
     }
 
-    /// The order within a field. It stays [`Self::Fields`] unless the field is ordered by bytes.
+    /// The order within a field. It stays [`Self::Fields`] unless the field has its own order.
     pub(super) fn of_field(declared: &DeclaredType) -> Self {
         if declared.string_type() == Some(StringType::Char) {
-            Self::Char
-        } else if declared.effective_collation() == Self::Bytes {
-            Self::Bytes
-        } else {
-            Self::Fields
+            return Self::Char;
+        }
+        match declared.effective_collation().to_implicit() {
+            own @ (Self::Bytes | Self::Icu(_)) => own,
+            _ => Self::Fields,
         }
     }
 
@@ -67,6 +105,7 @@ impl TextOrder {
     pub(crate) fn compare(self, a: &SqlValue, b: &SqlValue, json_order: JsonOrder) -> Ordering {
         match (self, a, b) {
             (Self::Bytes, SqlValue::Text(_), SqlValue::Text(_)) => a.cmp(b),
+            (Self::Icu(collation), SqlValue::Text(a), SqlValue::Text(b)) => collation.compare(a, b),
             (Self::Char, SqlValue::Text(a), SqlValue::Text(b)) => {
                 read_char_byte(a).cmp(&read_char_byte(b))
             }
@@ -215,7 +254,7 @@ impl RowType {
         values
     }
 
-    /// Whether it has a field that is ordered by bytes, and `other` orders all fields alike.
+    /// Whether it has a field with its own order, and `other` orders all fields alike.
     pub(crate) fn shares_byte_order(&self, other: &Self) -> bool {
         let orders = self.declared.iter().map(TextOrder::of_field);
         orders.clone().any(|order| order != TextOrder::Fields)
@@ -291,6 +330,16 @@ impl DeclaredType {
             Self { collation: TextOrder::Inherited, ..self }
         } else {
             Self { collation, ..self }
+        }
+    }
+
+    /// The type of a query's column, whose named collation then yields to any `COLLATE` clause.
+    pub(crate) fn with_implicit_collation(self) -> Self {
+        match self.collation {
+            TextOrder::ExplicitIcu(_) | TextOrder::ExplicitBytes => {
+                Self { collation: self.collation.to_implicit(), ..self }
+            }
+            _ => self,
         }
     }
 

@@ -32,6 +32,7 @@ use std::cmp::Ordering;
 use std::ops::Deref;
 use std::sync::Arc;
 
+pub use self::collation::icu::IcuCollation;
 pub use self::collation::{
     JsonOrder, SortDirection, build_prefix_sort_key, build_sort_key, collate_text,
 };

@@ -248,7 +248,10 @@ fn rows_round_trip_through_documents() {
         r#"{"a": 0.333333333333333, "b": 1.01, "c": "2026-03-01T09:00:00+00:00", "d": [1, 2], "e": "\\x01", "f": [0.1, null], "z": 1}"#
     );
     assert_eq!(store(r#"{"b": 1234567890123456.78}"#), "22003");
-    assert_eq!(store(r#"{"f": ["NaN"]}"#), "22003");
+    assert_eq!(
+        store(r#"{"a": "-Infinity", "f": ["NaN", "Infinity"]}"#),
+        r#"{"a": "-Infinity", "b": null, "c": null, "d": null, "e": null, "f": ["NaN", "Infinity"]}"#
+    );
 }
 
 #[test]
@@ -382,7 +385,6 @@ fn unsupported_syntax_is_refused_at_definition_with_a_position() {
         "delete from t where current of c",
         "perform xmlelement(name a)",
         "perform 1 from t tablesample system (1)",
-        "perform a collate \"C\" from t",
         "perform '1'::money",
         "delete from t limit 1",
     ] {

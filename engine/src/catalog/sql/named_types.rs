@@ -1,14 +1,34 @@
-//! Registers stored domains and composite types in the SQL interpreter's catalog, after the enums.
-//! A composite type can use a table's row type, so these are added in two passes: before and after
+//! Registers stored collations, domains and composite types in the SQL interpreter's catalog. A
+//! composite type can use a table's row type, so these are added in two passes: before and after
 //! the tables.
 
 use aerodb_proto::{SqlColumn, SqlCompositeType, SqlDefinitions, SqlDomain};
-use aerodb_sql::{RowType, SqlCatalog, SqlResult, SqlType};
+use aerodb_sql::{FullName, RowType, SqlCatalog, SqlResult, SqlType, TextOrder};
 
 use super::DefinitionProblem;
 
 fn describe_problem(schema: &str, name: &str, added: SqlResult<()>) -> Option<DefinitionProblem> {
     added.err().map(|error| DefinitionProblem { object: format!("type {schema}.{name}"), error })
+}
+
+/// Returns the problems of the collations that could not be added.
+pub(crate) fn add_collations(
+    catalog: &mut SqlCatalog,
+    definitions: &SqlDefinitions,
+) -> Vec<DefinitionProblem> {
+    let mut problems = Vec::new();
+    for it in &definitions.collations {
+        match TextOrder::from_locale(&it.locale, !it.is_nondeterministic) {
+            Ok(order) => {
+                catalog.collations.insert(FullName::new(&it.schema, &it.name), order);
+            }
+            Err(error) => {
+                let object = format!("collation {}.{}", it.schema, it.name);
+                problems.push(DefinitionProblem { object, error });
+            }
+        }
+    }
+    problems
 }
 
 /// Returns the problems of the domains that could not be added.

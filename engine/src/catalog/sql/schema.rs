@@ -252,6 +252,7 @@ impl SqlSchema {
             parameter_defaults: definitions.parameter_defaults.clone(),
             domains: definitions.domains.clone(),
             composite_types: definitions.composite_types.clone(),
+            collations: definitions.collations.clone(),
             sequences: definitions.sequences.clone(),
             source: definitions.source.clone(),
             schemas: definitions.schemas.clone(),
@@ -269,6 +270,7 @@ impl SqlSchema {
         for name in &definitions.database_settings {
             self.catalog.add_database_setting(name);
         }
+        self.problems.extend(super::named_types::add_collations(&mut self.catalog, definitions));
         for role in &definitions.roles {
             self.catalog.add_role(&role.name, &role.grantees);
         }

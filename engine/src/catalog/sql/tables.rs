@@ -212,7 +212,7 @@ impl MappedTable {
     }
 
     /// The collections whose [`Self::foreign_keys`] point to this table.
-    pub(crate) fn referenced_by(&self) -> &[String] {
+    pub fn referenced_by(&self) -> &[String] {
         &self.referenced_by
     }
 
@@ -367,7 +367,16 @@ impl TableDraft {
             definition.indexed_key = fields.unwrap_or_default();
         }
         let render = |key: &SqlIndexKey| {
-            if key.is_expression { key.source.clone() } else { quote_always(&key.source) }
+            let source =
+                if key.is_expression { key.source.clone() } else { quote_always(&key.source) };
+            match &key.named_collation {
+                Some(it) => format!(
+                    "({source}) collate {}.{}",
+                    quote_always(&it.schema),
+                    quote_always(&it.name)
+                ),
+                None => source,
+            }
         };
         for index in
             declaration.indexes.iter().filter(|it| it.is_unique || !it.operators.is_empty())
@@ -446,6 +455,10 @@ impl TableDraft {
                 SqlCollation::OfType => {}
                 SqlCollation::Linguistic => declared.collation = TextOrder::Inherited,
                 SqlCollation::Bytes => declared.collation = TextOrder::Bytes,
+            }
+            if let Some(named) = &column.named_collation {
+                declared.collation =
+                    TextOrder::from_locale(&named.locale, !named.is_nondeterministic)?;
             }
             draft.table.declared_types.push(declared);
             let is_id = matches!(&table.primary_key[..], [only] if *only == column.name);

@@ -274,6 +274,12 @@ fn change_table(
     if untyped.access.is_some() {
         overlay.require_level(proto::FEATURE_LEVEL_12, "A table's own record of its access")?;
     }
+    let indexes = untyped.declaration.iter().flat_map(|it| &it.indexes);
+    if untyped.columns.iter().any(|it| it.named_collation.is_some())
+        || indexes.flat_map(|it| &it.keys).any(|it| it.named_collation.is_some())
+    {
+        overlay.require_level(proto::FEATURE_LEVEL_12, "An ICU collation")?;
+    }
     let total_bytes = untyped.encoded_len();
     remove_typed_records(&mut untyped);
     let bytes = untyped.encoded_len();
@@ -358,6 +364,9 @@ fn replace_definitions(
     let access = definitions.declaration.as_deref().and_then(|shared| shared.access.as_ref());
     if access.is_some_and(|it| it.roles.iter().any(|role| role.connection_limit.is_some())) {
         overlay.require_level(proto::FEATURE_LEVEL_12, "CONNECTION LIMIT")?;
+    }
+    if !definitions.collations.is_empty() {
+        overlay.require_level(proto::FEATURE_LEVEL_12, "CREATE COLLATION")?;
     }
     let mut groups = access.into_iter().flat_map(|it| &it.roles).flat_map(|role| &role.groups);
     if groups.any(|group| group == aerodb_sql::READ_ALL_ROLE) {

@@ -106,6 +106,10 @@ impl LoginChange<'_> {
         self.authorize_shared_state()?;
         self.authorize_functions()?;
         self.authorize_descriptions()?;
+        // A collation has no owner. Its columns keep other roles from dropping it.
+        for key in list_different_keys(&before.collations, &after.collations) {
+            self.require_schema(&key.schema, "create")?;
+        }
         for trigger in list_triggers(before).symmetric_difference(&list_triggers(after)) {
             self.require_owned_relation(&TriggerParts::read(&trigger.source)?.table)?;
         }
@@ -375,6 +379,7 @@ impl LoginChange<'_> {
         // the changes that the role may make.
         let mut allowed = DefinitionModel {
             schemas: after.schemas.clone(),
+            collations: after.collations.clone(),
             enums: after.enums.clone(),
             domains: after.domains.clone(),
             composite_types: after.composite_types.clone(),

@@ -28,8 +28,9 @@ pub(crate) use dependent_views::DependentViews;
 pub(super) const CURRENT_ROLE_KEYWORDS: [&str; 3] =
     ["current_role", "current_user", "session_user"];
 /// The objects that a login role can create, alter and drop.
-const OWNED_KINDS: [&str; 19] = [
+const OWNED_KINDS: [&str; 20] = [
     "aggregate",
+    "collation",
     "constraint trigger",
     "default privileges",
     "domain",

@@ -16,6 +16,7 @@ use super::elements::{
     decode_check, decode_name, decode_policy, decode_sequences, decode_type, encode_check,
     encode_name, encode_policy, encode_sequences, encode_type,
 };
+use crate::model::collations::NamedCollation;
 use crate::model::publications::RealtimePublication;
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{CatalogIdentities, ColumnType, DefinitionModel, ModelDomain, NameIndex};
@@ -38,6 +39,7 @@ pub(crate) fn encode_shared(model: &DefinitionModel) -> SqlSharedDeclaration {
         database_settings: _,
         statement_timeouts_ms: _,
         parameter_defaults: _,
+        collations: _,
         enums: _,
         views: _,
         functions: _,
@@ -96,6 +98,8 @@ pub(crate) fn decode_shared(
     let access = record.read_access();
     let enums =
         definitions.enums.iter().cloned().map(|it| (FullName::new(it.schema, it.name), it.labels));
+    let collations = definitions.collations.iter().map(NamedCollation::decode);
+    let collations = collations.map(|decoded| decoded.map(|it| (it.key.clone(), it)));
     Ok(DefinitionModel {
         schemas: schemas.iter().cloned().collect(),
         extensions: extensions.iter().cloned().collect(),
@@ -113,6 +117,7 @@ pub(crate) fn decode_shared(
         database_settings: definitions.database_settings.iter().cloned().collect(),
         statement_timeouts_ms: definitions.statement_timeouts_ms.clone(),
         parameter_defaults: definitions.parameter_defaults.clone(),
+        collations: collations.collect::<SqlResult<_>>()?,
         enums: enums.collect(),
         views: SharedMap::default(),
         functions: Vec::new().into(),

@@ -15,6 +15,7 @@ use super::elements::{
     decode_check, decode_keyword, decode_name, decode_policy, decode_sequences, decode_type,
     encode_check, encode_name, encode_policy, encode_sequences, encode_type,
 };
+use crate::model::collations::{ColumnCollation, NamedCollation};
 use crate::model::partitions::{PartitionBound, TablePartitioning};
 use crate::model::table_parts::{ConstraintTiming, ForeignKey, IntegerForm};
 use crate::model::{
@@ -110,7 +111,7 @@ pub(crate) fn decode_table(
         primary_key: primary_key.clone(),
         primary_key_name: primary_key_name.clone(),
         foreign_keys: foreign_keys.iter().map(decode_foreign_key).collect::<SqlResult<_>>()?,
-        indexes: indexes.iter().map(decode_index).collect(),
+        indexes: indexes.iter().map(decode_index).collect::<SqlResult<_>>()?,
         checks: checks.iter().map(decode_check).collect(),
         partitioning: partitioning.as_ref().map(decode_partitioning).transpose()?,
         has_row_security: *has_row_security,
@@ -157,7 +158,8 @@ fn encode_column(
         source,
         is_stored_as_id: model.find_stored_form(table, column).map(|form| form == IntegerForm::Id),
         is_inexact: table.inexact_columns.contains(name),
-        collation: (*collation).into(),
+        collation: collation.encode().into(),
+        named_collation: collation.as_named().map(NamedCollation::encode),
     }
 }
 
@@ -170,6 +172,7 @@ fn decode_column(record: &SqlColumnDeclaration) -> SqlResult<ModelColumn> {
         is_stored_as_id,
         is_inexact: _,
         collation: _,
+        named_collation,
     } = record;
     let source = match source {
         None => ValueSource::Plain,
@@ -186,7 +189,7 @@ fn decode_column(record: &SqlColumnDeclaration) -> SqlResult<ModelColumn> {
     Ok(ModelColumn {
         name: name.clone(),
         column_type: decode_type(column_type.as_ref())?,
-        collation: record.collation(),
+        collation: ColumnCollation::decode(record.collation(), named_collation.as_ref())?,
         is_not_null: *is_not_null,
         source,
         stored_form: is_stored_as_id
@@ -294,7 +297,7 @@ fn encode_index(index: &ModelIndex) -> SqlIndexDeclaration {
     }
 }
 
-pub(crate) fn decode_index(record: &SqlIndexDeclaration) -> ModelIndex {
+pub(crate) fn decode_index(record: &SqlIndexDeclaration) -> SqlResult<ModelIndex> {
     let SqlIndexDeclaration {
         name,
         keys,
@@ -308,9 +311,9 @@ pub(crate) fn decode_index(record: &SqlIndexDeclaration) -> ModelIndex {
         method,
         condition,
     } = record.clone();
-    ModelIndex {
+    Ok(ModelIndex {
         name,
-        keys: keys.into_iter().map(decode_index_key).collect(),
+        keys: keys.into_iter().map(decode_index_key).collect::<SqlResult<_>>()?,
         included,
         is_unique,
         has_equal_nulls,
@@ -321,7 +324,7 @@ pub(crate) fn decode_index(record: &SqlIndexDeclaration) -> ModelIndex {
         method,
         condition,
         origin: None,
-    }
+    })
 }
 
 fn encode_index_key(mut key: IndexKey) -> SqlIndexKey {
@@ -330,13 +333,30 @@ fn encode_index_key(mut key: IndexKey) -> SqlIndexKey {
     if !has_meaningful_class(&key) {
         key.operator_class.clear();
     }
-    let IndexKey { source, is_expression, is_descending, operator_class, is_collated } = key;
-    SqlIndexKey { source, is_expression, is_descending, operator_class, is_collated }
+    let IndexKey { source, is_expression, is_descending, operator_class, is_collated, collation } =
+        key;
+    let named_collation = collation.as_ref().map(NamedCollation::encode);
+    SqlIndexKey {
+        source,
+        is_expression,
+        is_descending,
+        operator_class,
+        is_collated,
+        named_collation,
+    }
 }
 
-fn decode_index_key(record: SqlIndexKey) -> IndexKey {
-    let SqlIndexKey { source, is_expression, is_descending, operator_class, is_collated } = record;
-    IndexKey { source, is_expression, is_descending, operator_class, is_collated }
+fn decode_index_key(record: SqlIndexKey) -> SqlResult<IndexKey> {
+    let SqlIndexKey {
+        source,
+        is_expression,
+        is_descending,
+        operator_class,
+        is_collated,
+        named_collation,
+    } = record;
+    let collation = named_collation.as_ref().map(NamedCollation::decode).transpose()?;
+    Ok(IndexKey { source, is_expression, is_descending, operator_class, is_collated, collation })
 }
 
 pub(crate) fn encode_partitioning(partitioning: &TablePartitioning) -> SqlPartitioning {

@@ -30,6 +30,7 @@ enum NameClass {
     Relation,
     Type,
     Function,
+    Collation,
 }
 
 /// Walks through one statement, and collects the edits that insert schemas.
@@ -99,6 +100,7 @@ impl NameQualifier<'_> {
                     || model.tables.contains_key(key)
                     || model.views.contains_key(key)
             }
+            NameClass::Collation => model.collations.contains_key(key),
             NameClass::Function => self
                 .catalog
                 .functions()
@@ -138,7 +140,7 @@ impl NameQualifier<'_> {
         Ok(key)
     }
 
-    /// Reads the name of a type or a function, which can be built in.
+    /// Reads the name of a type, function or collation, which can be built in.
     fn read_reference(&mut self, class: NameClass) -> SqlResult<()> {
         self.cursor.skip_database();
         let offset = self.cursor.offset();

@@ -4,7 +4,7 @@
 
 use aerodb_sql::{FullName, SqlResult};
 
-use super::NameClass::{Created, Function, Relation, Type};
+use super::NameClass::{Collation, Created, Function, Relation, Type};
 use super::{NameClass, NameQualifier};
 use crate::commands::script::find_block_body;
 use crate::commands::tables::{COLUMN_OPTIONS, TABLE_CONSTRAINTS};
@@ -88,6 +88,8 @@ impl NameQualifier<'_> {
             Relation
         } else if self.cursor.eat_any(&ROUTINES).is_some() {
             Function
+        } else if self.cursor.eat("collation") {
+            Collation
         } else {
             self.cursor.eat_any(&["type", "domain"])?;
             Type
@@ -121,13 +123,21 @@ impl NameQualifier<'_> {
             self.read_group(Self::read_index_key)?;
             return self.read_clauses();
         }
-        let kinds = ["table", "view", "materialized view", "sequence", "type", "domain"];
+        let kinds =
+            ["table", "view", "materialized view", "sequence", "type", "domain", "collation"];
         let kind = self.cursor.eat_any(&kinds).or_else(|| self.cursor.eat_any(&ROUTINES));
         let Some(kind) = kind else { return self.read_unknown() };
         self.cursor.eat("if not exists");
         let key = self.read_object(Created)?;
         match kind {
             "sequence" => self.read_clauses(),
+            "collation" => {
+                if self.cursor.eat("from") {
+                    self.read_reference(Collation)
+                } else {
+                    Ok(())
+                }
+            }
             "aggregate" => {
                 self.read_group(Self::read_parameter)?;
                 self.read_group(Self::read_aggregate_option)
@@ -284,6 +294,8 @@ impl NameQualifier<'_> {
             }
             if self.cursor.eat("references") {
                 self.read_object(Relation)?;
+            } else if self.cursor.eat("collate") {
+                self.read_reference(Collation)?;
             } else if self.cursor.eat("owned by") {
                 self.read_column()?;
             } else if self.cursor.eat_any(&["execute function", "execute procedure"]).is_some() {

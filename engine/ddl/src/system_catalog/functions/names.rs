@@ -9,7 +9,9 @@ use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::signatures::TEMPORARY_SCHEMA;
 use crate::syntax::tokens::tokenize;
 use crate::system_catalog::declarations::{DATABASE_NAME, DATABASE_OID, Oid};
-use crate::system_catalog::objects::{TypeUse, print_name};
+use crate::system_catalog::objects::{
+    TypeUse, derive_collation_oid, list_search_schemas, print_name,
+};
 use crate::system_catalog::quoting::quote_name;
 use crate::system_catalog::row_set::CatalogCell;
 
@@ -213,9 +215,13 @@ pub(super) fn register(table: &mut FunctionTable) {
         let relation = call.catalog.relations().get(call.oid(0));
         Ok(relation.map(|it| call.catalog.is_relation_visible(it, call.path)).into())
     });
-    // All collations are in `pg_catalog`.
     table.add("pg_collation_is_visible", "oid -> bool", |call| {
-        Ok((call.oid(0) != 0).then_some(true).into())
+        let oid = call.oid(0);
+        let mut defined = call.catalog.model.collations.keys();
+        let is_visible = defined
+            .find(|key| derive_collation_oid(key) == oid)
+            .is_none_or(|key| list_search_schemas(call.path).contains(&key.schema.as_str()));
+        Ok((oid != 0).then_some(is_visible).into())
     });
     table.add("pg_type_is_visible", "oid -> bool", |call| {
         let entry = call.catalog.types().get(call.oid(0));

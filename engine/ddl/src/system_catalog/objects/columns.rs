@@ -1,12 +1,12 @@
 //! The columns of each kind of relation.
 
-use aerodb_proto::SqlCollation;
 use aerodb_sql::{FullName, RowType, SqlType};
 
 use super::derive_oid;
+use super::namespaces::derive_collation_oid;
 use super::relations::{RelationEntry, RelationKind};
 use super::types::{C_COLLATION_OID, DEFAULT_COLLATION_OID, TypeUse};
-use crate::model::collations::derive_collation;
+use crate::model::collations::{BUILT_IN_SCHEMA, ColumnCollation};
 use crate::model::{ModelIndex, ModelTable, ObjectName, ObjectPart, PartKind, ValueSource, is_key};
 use crate::rendering::render_type;
 use crate::system_catalog::declarations::{Oid, find_declaration};
@@ -31,7 +31,7 @@ pub(crate) struct ColumnEntry {
     pub(crate) name: String,
     pub(crate) number: i32,
     pub(crate) column_type: TypeUse,
-    pub(super) collation: SqlCollation,
+    pub(super) collation: ColumnCollation,
     pub(crate) is_not_null: bool,
     pub(crate) source: ValueSource,
 }
@@ -57,7 +57,7 @@ fn number_columns<'n>(fields: impl IntoIterator<Item = (&'n str, TypeUse)>) -> V
         name: name.to_owned(),
         number,
         column_type,
-        collation: SqlCollation::OfType,
+        collation: ColumnCollation::OfType,
         is_not_null: false,
         source: ValueSource::Plain,
     });
@@ -79,16 +79,22 @@ impl CatalogSnapshot {
 
     /// The OID of the collation of `column`, or 0 if its type has none.
     pub(crate) fn find_collation_oid(&self, column: &ColumnEntry) -> Oid {
-        match (self.describe_base_type(column.column_type).collation, column.collation) {
+        match (self.describe_base_type(column.column_type).collation, &column.collation) {
             (0, _) => 0,
-            (oid, SqlCollation::OfType) => oid,
-            (_, SqlCollation::Linguistic) => DEFAULT_COLLATION_OID,
-            (_, SqlCollation::Bytes) => C_COLLATION_OID,
+            (oid, ColumnCollation::OfType) => oid,
+            (_, ColumnCollation::Linguistic) => DEFAULT_COLLATION_OID,
+            (_, ColumnCollation::Bytes) => C_COLLATION_OID,
+            (_, ColumnCollation::Named(named)) => derive_collation_oid(&named.key),
         }
     }
 
-    pub(crate) fn has_c_collation(&self, column: &ColumnEntry) -> bool {
-        self.find_collation_oid(column) == C_COLLATION_OID
+    /// The name of the collation of `column`, unless that is the default or its type has none.
+    pub(crate) fn name_collation(&self, column: &ColumnEntry) -> Option<FullName> {
+        if let Some(named) = column.collation.as_named() {
+            return Some(named.key.clone());
+        }
+        (self.find_collation_oid(column) == C_COLLATION_OID)
+            .then(|| FullName::new(BUILT_IN_SCHEMA, "C"))
     }
 
     /// Returns the column number of each name, or 0 for a non-column such as an index expression.
@@ -137,7 +143,7 @@ impl CatalogSnapshot {
                 name: column.name.clone(),
                 number: self.identities.find_id(&object, &part).unwrap_or(0).cast_signed(),
                 column_type: self.resolve_type(&render_type(&column.column_type)),
-                collation: column.collation,
+                collation: column.collation.clone(),
                 is_not_null: column.is_not_null || table.primary_key.contains(&column.name),
                 source: column.source.clone(),
             }
@@ -154,7 +160,7 @@ impl CatalogSnapshot {
             }));
         for (entry, name) in entries.iter_mut().zip(names) {
             if let Some(column) = self.find_column(table, name) {
-                entry.collation = column.collation;
+                entry.collation.clone_from(&column.collation);
             }
         }
         entries
@@ -199,7 +205,7 @@ impl CatalogSnapshot {
             (name.as_str(), used)
         }));
         for (column, declared) in columns.iter_mut().zip(row_type.declared_types()) {
-            column.collation = derive_collation(declared);
+            column.collation = self.model.derive_collation(declared);
         }
         columns
     }

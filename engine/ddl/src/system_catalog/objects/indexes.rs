@@ -165,8 +165,8 @@ impl CatalogSnapshot {
         let is_default =
             name == default || (key.is_expression && DEFAULT_CLASSES.contains(&name.as_str()));
         let column = self.find_column(table, &key.source);
-        let implied =
-            if column.is_some_and(|it| self.has_c_collation(it)) { "C" } else { "default" };
+        let implied = column.and_then(|it| self.name_collation(it));
+        let implied = implied.as_ref().map_or("default", |it| it.name.as_str());
         KeyOptions {
             collation: if collation == implied { "" } else { collation },
             class: OperatorClass { method: index.method.clone(), name, is_default },

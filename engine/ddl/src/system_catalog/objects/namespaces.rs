@@ -93,6 +93,11 @@ pub(crate) fn print_name(key: &FullName, is_visible: bool) -> String {
     if is_visible { quote_name(&key.name) } else { quote_key(key) }
 }
 
+/// The OID of a collation, unless it is one of the few that have a fixed one.
+pub(crate) fn derive_collation_oid(key: &FullName) -> Oid {
+    derive_oid(&["collation", &key.schema, &key.name])
+}
+
 pub(crate) fn find_event_trigger_oid(name: &str) -> Oid {
     derive_oid(&["event trigger", name])
 }

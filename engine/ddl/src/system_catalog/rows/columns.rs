@@ -115,11 +115,11 @@ pub(super) fn add_standard_columns(
             is_updatable: accepts_writes && !is_computed,
         });
         set_type_columns(catalog, column.column_type, rows);
-        if catalog.has_c_collation(column) {
+        if let Some(collation) = catalog.name_collation(column) {
             set_columns!(rows, {
                 collation_catalog: "postgres",
-                collation_schema: "pg_catalog",
-                collation_name: "C",
+                collation_schema: &collation.schema,
+                collation_name: &collation.name,
             });
         }
         let expression = column.has_expression().then(|| {

@@ -96,7 +96,10 @@ pub(super) fn add_indexes(catalog: &CatalogSnapshot, relation: &RelationEntry, r
             let column = catalog.find_column(relation, &key.source);
             // A key that is an expression has the column number 0.
             numbers.push(column.map_or(0, |column| column.number));
-            collations.push(column.map_or(0, |it| catalog.find_collation_oid(it)));
+            collations.push(match &key.collation {
+                Some(own) => crate::system_catalog::objects::derive_collation_oid(&own.key),
+                None => column.map_or(0, |it| catalog.find_collation_oid(it)),
+            });
             let written = catalog.describe_key(relation, index, position);
             classes.push(written.class.oid());
             let nulls = if written.nulls_first { NULLS_FIRST_OPTION } else { 0 };

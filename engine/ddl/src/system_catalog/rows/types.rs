@@ -1,12 +1,16 @@
 //! The rows that describe types.
 
-use aerodb_sql::{FullName, SqlValue};
+use std::collections::BTreeMap;
+
+use aerodb_sql::{FullName, IcuCollation, SqlValue, TextOrder};
 
 use crate::model::AnnotationKind;
+use crate::model::collations::{ColumnCollation, NamedCollation};
 use crate::rendering::render_type;
 use crate::system_catalog::declarations::{Oid, PG_CATALOG};
 use crate::system_catalog::objects::{
-    OWNER, TypeEntry, TypeUse, derive_oid, name_internal_function, print_owned_acl,
+    OWNER, TypeEntry, TypeUse, derive_collation_oid, derive_oid, name_internal_function,
+    print_owned_acl,
 };
 use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::RowSet;
@@ -21,7 +25,7 @@ const RANGES: [(&str, &str); 6] = [
     ("ts", "timestamp"),
     ("tstz", "timestamptz"),
 ];
-/// The OID, name and provider of each collation.
+/// The OID, name and provider of each collation that has the default order or that of `C`.
 const COLLATIONS: [(Oid, &str, &str); 7] = [
     (100, "default", "d"),
     (950, "C", "c"),
@@ -168,8 +172,25 @@ pub(super) fn add_ranges(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
+/// The other collations. A regional variant of a built-in one is listed only if a table has it.
+fn list_named_collations(catalog: &CatalogSnapshot) -> BTreeMap<FullName, NamedCollation> {
+    let built_in: Vec<_> = IcuCollation::list_built_in_names()
+        .filter_map(|name| ColumnCollation::find_built_in(&name))
+        .collect();
+    let tables = || catalog.model.tables.values();
+    let columns = tables().flat_map(|table| &table.columns).map(|column| &column.collation);
+    let keys = tables().flat_map(|table| &table.indexes).flat_map(|index| &index.keys);
+    let all = built_in
+        .iter()
+        .chain(columns)
+        .filter_map(ColumnCollation::as_named)
+        .chain(keys.filter_map(|key| key.collation.as_ref()))
+        .chain(catalog.model.collations.values());
+    all.map(|it| (it.key.clone(), it.clone())).collect()
+}
+
 /// Fills `pg_collation`.
-pub(super) fn add_collations(_: &CatalogSnapshot, rows: &mut RowSet) {
+pub(super) fn add_collations(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for (oid, name, provider) in COLLATIONS {
         add_row!(rows, { oid: oid, collname: name, collprovider: provider });
         if provider == "c" {
@@ -179,12 +200,29 @@ pub(super) fn add_collations(_: &CatalogSnapshot, rows: &mut RowSet) {
             set_columns!(rows, { colliculocale: name.strip_suffix("-x-icu") });
         }
     }
+    for (key, collation) in list_named_collations(catalog) {
+        add_row!(rows, {
+            oid: derive_collation_oid(&key),
+            collname: &key.name,
+            collnamespace: catalog.find_schema_oid(&key.schema),
+            collisdeterministic: collation.is_deterministic(),
+        });
+        let locale = collation.locale.as_str();
+        if collation.order == TextOrder::Bytes {
+            set_columns!(rows, { collprovider: "c", collcollate: locale, collctype: locale });
+        } else {
+            set_columns!(rows, { collprovider: "i", colliculocale: locale });
+        }
+    }
 }
 
 /// Fills `information_schema.collations`.
-pub(super) fn add_standard_collations(_: &CatalogSnapshot, rows: &mut RowSet) {
+pub(super) fn add_standard_collations(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for (_, name, _) in COLLATIONS {
         add_row!(rows, { collation_name: name, pad_attribute: "NO PAD" });
+    }
+    for FullName { schema, name } in list_named_collations(catalog).into_keys() {
+        add_row!(rows, { collation_schema: schema, collation_name: name, pad_attribute: "NO PAD" });
     }
 }
 

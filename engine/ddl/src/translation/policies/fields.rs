@@ -115,6 +115,8 @@ impl FilterTranslator<'_> {
         }
         let element = field.type_name.trim_end_matches("[]");
         let content = match element.split_once('(').map_or(element, |(name, _)| name) {
+            // Filters compare bytes, which differ between strings that this collation finds equal.
+            _ if !column.collation.is_deterministic() => FieldContent::Other,
             "uuid" => FieldContent::Uuid,
             "text" | "name" | "character varying" => FieldContent::PlainText,
             "numeric" if !table.inexact_columns.contains(name) => FieldContent::Decimal,

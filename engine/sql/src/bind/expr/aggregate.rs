@@ -2,13 +2,14 @@
 //! GROUP` and `OVER`. The function itself is resolved in `call`.
 
 use super::casts::{assign, convert, unify_types};
+use super::collations::{StringTest, encode_for_equality, refuse_nondeterministic};
 use crate::base::SqlResult;
 use crate::base::sqlstate::{
     FEATURE_NOT_SUPPORTED, INVALID_COLUMN_REFERENCE, UNDEFINED_FUNCTION, WINDOWING_ERROR,
     WRONG_OBJECT_TYPE,
 };
 use crate::bind::QueryBinder;
-use crate::builtins::{BuiltInFunction, FunctionBody, TypePattern, find_function};
+use crate::builtins::{AggregateKind, BuiltInFunction, FunctionBody, TypePattern, find_function};
 use crate::plan::{AggregateCall, BoundExpr, ExprKind};
 use crate::syntax::tree::{CallSyntax, SortDirection, WindowSyntax};
 use crate::syntax::window_frame::{FrameUnit, WindowFrame};
@@ -82,6 +83,31 @@ fn reject_lenient_call(call: &CallSyntax, bound: &AggregateCall) -> SqlResult<()
     }
     if frame.unit == FrameUnit::Groups && window.order.is_empty() {
         bail!(WINDOWING_ERROR, "GROUPS mode requires an ORDER BY clause");
+    }
+    Ok(())
+}
+
+/// Makes `bound` find duplicates, partitions and peers by their nondeterministic collations.
+fn encode_equal_inputs(call: &CallSyntax, bound: &mut AggregateCall) -> SqlResult<()> {
+    let needs_key = |it: &BoundExpr| StringTest::Equality.needs_key(it);
+    if call.is_distinct && bound.arguments.iter().any(needs_key) {
+        if !matches!(bound.function.body, FunctionBody::Aggregate(AggregateKind::Count)) {
+            return refuse_nondeterministic(&format!("{}(DISTINCT ...)", call.name));
+        }
+        let keys = std::mem::take(&mut bound.arguments).into_iter().map(encode_for_equality);
+        bound.arguments = keys.collect::<SqlResult<_>>()?;
+    }
+    if call.has_within_group && bound.order.iter().chain(&bound.arguments).any(needs_key) {
+        return refuse_nondeterministic("WITHIN GROUP");
+    }
+    if call.window.is_some() {
+        for (at, direction) in &bound.directions {
+            // The direction is linguistic if `COLLATE "default"` overrides that of the key.
+            let key = &mut bound.order[*at];
+            if !direction.text_order.is_linguistic() && needs_key(key) {
+                *key = encode_for_equality(key.clone())?;
+            }
+        }
     }
     Ok(())
 }
@@ -190,6 +216,7 @@ impl QueryBinder<'_> {
         for (at, direction) in &mut aggregate.directions {
             *direction = direction.for_key(&aggregate.order[*at]);
         }
+        encode_equal_inputs(call, &mut aggregate)?;
         Ok(aggregate)
     }
 

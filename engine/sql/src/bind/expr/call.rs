@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use super::casts::{convert, unify};
-use super::comparisons::compare;
+use super::collations::StringTest;
+use super::comparisons::{compare, compare_values};
 use super::name_order::{find_nullif_type, truncate_branch, truncate_compared};
 use super::overload_variants::{find_variant, has_variants, keep_best_variants};
 use super::overloads::{
@@ -60,13 +61,18 @@ fn bind_spread_call(name: &str, mut arguments: Vec<BoundExpr>) -> SqlResult<Boun
 /// Binds `NULLIF(value, other)` as `CASE WHEN value = other THEN NULL ELSE value END`.
 fn bind_nullif(value: BoundExpr, other: BoundExpr) -> SqlResult<BoundExpr> {
     evaluate_once(value, |value| {
-        let test = compare("=", value.clone(), truncate_compared(&value, other))?;
+        let other = truncate_compared(&value, other);
+        let needs_keys = [&value, &other].into_iter().any(|it| StringTest::Equality.needs_key(it));
+        let collated_test =
+            if needs_keys { Some(compare("=", value.clone(), other.clone())?) } else { None };
+        let test = compare_values("=", value.clone(), other)?;
         // The result has the type in which the values are compared, except where
         // PostgreSQL has a cross-type `=` that needs no cast.
         let keeps_type = value.result.is_integer() && test.operands[0].result.is_integer()
             || value.result == SqlType::Float4;
         let value = if keeps_type { value } else { test.operands[0].clone() };
         let result = value.result.clone();
+        let test = collated_test.unwrap_or(test);
         Ok(BoundExpr::new(
             ExprKind::Case,
             vec![test, BoundExpr::constant(SqlValue::Null, result.clone()), value],

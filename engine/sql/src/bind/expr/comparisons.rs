@@ -2,6 +2,9 @@
 //! compared, and how nulls are handled.
 
 use super::casts::{convert, unify_types};
+use super::collations::{
+    StringTest, encode_collated, encode_with_elements, refuse_nondeterministic,
+};
 use super::name_order::{convert_key, describe_element, find_key_type, truncate_literal};
 use super::untyped_parameters::{
     compare_in_type_of, expand_item, is_untyped_parameter, list_readings, tests_membership,
@@ -87,6 +90,20 @@ fn ignores_padding(a: &BoundExpr, b: &BoundExpr) -> bool {
 }
 
 pub(in crate::bind) fn compare(symbol: &str, a: BoundExpr, b: BoundExpr) -> SqlResult<BoundExpr> {
+    let test = StringTest::of_operator(symbol);
+    if !test.needs_key(&a) && !test.needs_key(&b) {
+        return compare_values(symbol, a, b);
+    }
+    let mut keys = encode_collated(vec![a, b], test)?;
+    compare_values(symbol, keys.remove(0), keys.remove(0))
+}
+
+/// Like [`compare`], but ignores ICU collations.
+pub(in crate::bind) fn compare_values(
+    symbol: &str,
+    a: BoundExpr,
+    b: BoundExpr,
+) -> SqlResult<BoundExpr> {
     let comparison = choose_comparison(symbol, &a).unwrap_or(ValueComparison::EQUAL);
     let mut common = require_comparison_type(symbol, &a.result, &b.result)?;
     if common == SqlType::Text && ignores_padding(&a, &b) {
@@ -245,6 +262,7 @@ impl QueryBinder<'_> {
         let mut left = self.bind_expr(left)?;
         let is_comparison = ValueComparison::from_symbol(symbol).is_some();
         let is_inequality = matches!(symbol, "<" | "<=" | ">" | ">=");
+        let string_test = StringTest::of_operator(symbol);
         let mut ordered_sides = Vec::new();
         let element_type;
         let is_lenient = self.is_lenient();
@@ -252,6 +270,9 @@ impl QueryBinder<'_> {
         let choose_test = |left: &BoundExpr, right: &BoundExpr, element: &SqlType| {
             let Some(comparison) = choose_comparison(symbol, left) else {
                 let collations = [left.derive_collation(), right.derive_collation()];
+                if collations[0].max(collations[1]).is_nondeterministic() {
+                    return refuse_nondeterministic("searching or pattern matching");
+                }
                 return super::operators::find_predicate(symbol, &left.result, element, collations);
             };
             let common = match require_comparison_type(symbol, &left.result, element) {
@@ -263,6 +284,11 @@ impl QueryBinder<'_> {
         };
         let (test, common, array) = if let SyntaxExpr::Subquery(SubqueryKind::Rows, query) = right {
             let mut subquery = self.bind_subquery(SubqueryKind::Rows, query)?;
+            if is_comparison {
+                let mut sides = encode_collated(vec![left, subquery.output], string_test)?;
+                left = sides.remove(0);
+                subquery.output = sides.remove(0);
+            }
             if is_inequality {
                 let sides = self.share_name_type(vec![left, subquery.output])?;
                 let mut sides = self.encode_compared_names(sides)?;
@@ -285,6 +311,9 @@ impl QueryBinder<'_> {
             (if is_search { ElementTest::Search } else { test }, left_type, array)
         } else {
             let mut array = self.bind_expr(right)?;
+            if is_comparison {
+                (left, array) = encode_with_elements(left, array, string_test)?;
+            }
             element_type = array.declared.truncating_type();
             if is_inequality {
                 ordered_sides = vec![describe_element(&left), describe_element(&array)];

@@ -4,6 +4,7 @@
 pub(super) mod aggregate;
 pub(super) mod call;
 pub(super) mod casts;
+pub(super) mod collations;
 pub(super) mod comparisons;
 mod defined_aggregates;
 pub(super) mod name_order;
@@ -27,8 +28,9 @@ use crate::syntax::rewrite::ALL_FIELDS;
 use crate::syntax::tree::{COLLATE_OPERATOR, QuerySyntax, SubqueryKind, SyntaxExpr, TypeSyntax};
 use crate::value::datetime::relative_times::has_relative_word;
 use crate::value::types::TypeCategory;
-use crate::value::{RowType, SqlType, SqlValue, StringType, TextOrder, UNDECLARED_FIELDS};
+use crate::value::{RowType, SqlType, SqlValue, StringType, UNDECLARED_FIELDS};
 use casts::{assign, convert, unify};
+use collations::{StringTest, encode_collated};
 use comparisons::{bind_in_list, choose_comparison, compare, fold_long_list};
 use name_order::{truncate_branch, truncate_compared};
 use type_names::{is_type_of, unify_declared};
@@ -251,6 +253,9 @@ impl QueryBinder<'_> {
                 bail!(sqlstate::SYNTAX_ERROR, "DEFAULT is not allowed in this context")
             }
             SyntaxExpr::Call(call) => self.bind_call(call).map_err(|error| error.at(call.position)),
+            SyntaxExpr::Operator(symbol, operands, position) if symbol == COLLATE_OPERATOR => {
+                self.bind_collate(operands).map_err(|error| error.at(*position))
+            }
             SyntaxExpr::Operator(symbol, operands, position) => {
                 let lists_types = *symbol == "in" && is_type_of(&operands[0]);
                 let mut operands = self.bind_all(operands)?;
@@ -476,6 +481,9 @@ impl QueryBinder<'_> {
             self.check_system_comparison(&operands)?;
             self.resolve_row_versions(symbol, &mut operands)?;
             operands = self.share_name_type(operands)?;
+            if !matches!(symbol, "@>" | "<@" | "&&") {
+                operands = encode_collated(operands, StringTest::of_operator(symbol))?;
+            }
         }
         if matches!(symbol, "<" | "<=" | ">" | ">=" | "between") {
             operands = self.encode_compared_names(operands)?;
@@ -485,7 +493,6 @@ impl QueryBinder<'_> {
             return Ok(test);
         }
         match symbol {
-            COLLATE_OPERATOR => Ok(operands.remove(0).collated_as(TextOrder::Explicit)),
             "and" => Ok(combine(ExprKind::And, to_conditions(operands)?)),
             "or" => Ok(combine(ExprKind::Or, to_conditions(operands)?)),
             "not" => Ok(combine(ExprKind::Not, to_conditions(operands)?)),

@@ -4,6 +4,7 @@
 
 use super::build_row;
 use super::casts::{convert, unify};
+use super::collations::{StringTest, decode_key, encode_reversibly};
 use super::comparisons::find_comparison_type;
 use super::overloads::MatchedParameter;
 use super::type_names::unify_declared;
@@ -122,15 +123,20 @@ pub(in crate::bind) fn add_truncated_literals(operands: &mut Vec<BoundExpr>) {
     operands.extend(truncated);
 }
 
-/// The type of the keys by which `call` must order its first operand, if it is `min`, `max` or
-/// `array_sort` of values that contain names.
-pub(in crate::bind) fn find_call_key_type(call: &BoundExpr) -> Option<SqlType> {
+/// The operand that `call` orders, if it is `min`, `max` or `array_sort`.
+pub(in crate::bind) fn find_ordered_operand(call: &BoundExpr) -> Option<&BoundExpr> {
     let ExprKind::BuiltIn(function) = call.kind else { return None };
     let value = call.operands.first()?;
     let is_ordering = matches!(function.body, FunctionBody::Aggregate(AggregateKind::Extreme(_)))
         || find_overloads("array_sort").contains(function);
+    is_ordering.then_some(value)
+}
+
+/// The type of the keys by which `call` must order that operand, if it contains names.
+pub(in crate::bind) fn find_call_key_type(call: &BoundExpr) -> Option<SqlType> {
+    let value = find_ordered_operand(call)?;
     // `min` and `max` cast a single `"char"` to `text`.
-    if !is_ordering || is_byte(value) {
+    if is_byte(value) {
         return None;
     }
     find_key_type(&value.result, std::slice::from_ref(value))
@@ -213,7 +219,8 @@ fn find_common_order(values: &[BoundExpr]) -> TextOrder {
     let first_typed = values.iter().find(|it| it.result != SqlType::Unknown);
     let has_name_literal = values.iter().any(|it| it.result == SqlType::Unknown)
         && first_typed.is_some_and(|it| it.declared.string_type() == Some(StringType::Name));
-    if has_name_literal { order.max(TextOrder::Bytes) } else { order }
+    let order = if has_name_literal { order.max(TextOrder::Bytes) } else { order };
+    order.to_implicit()
 }
 
 /// Whether `operands` are row constructors of one width, with a field that may be ordered by bytes.
@@ -325,6 +332,11 @@ impl QueryBinder<'_> {
         let (arguments, result) = unify(arguments, &call.name.name)?;
         let arguments: Vec<_> =
             arguments.into_iter().map(|it| truncate_branch(it, &declared)).collect();
+        if let Some(collation) = StringTest::Order.find_collation(&inputs)? {
+            let keys = arguments.into_iter().map(|it| encode_reversibly(it, collation));
+            let (key, _) = self.resolve_function_call(call, keys.collect::<SqlResult<_>>()?)?;
+            return Ok(decode_key(key, &result).declared_as(declared));
+        }
         let Some(key_type) = find_key_type(&result, &inputs) else {
             return Ok(self.resolve_function_call(call, arguments)?.0);
         };

@@ -375,6 +375,7 @@ impl CallCandidate {
             Arc::make_mut(function).declared_element = element;
         }
         if let CallTarget::BuiltIn(function) = self.target {
+            super::collations::check_collated_call(function, &arguments)?;
             let collations = arguments.iter().map(BoundExpr::derive_collation);
             self.target = CallTarget::BuiltIn(function.choose_form(collations));
         }

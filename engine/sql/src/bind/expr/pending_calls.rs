@@ -4,12 +4,13 @@
 //! of values), and the expression only reads that slot. Until the node is built, the call waits in
 //! a list of `QueryBinder::pending`. A list is `None` in a clause that forbids its kind of call.
 
-use super::name_order::{convert_key, find_call_key_type};
+use super::collations::{decode_key, encode_reversibly};
+use super::name_order::{convert_key, find_call_key_type, find_ordered_operand};
 use crate::base::{SqlResult, sqlstate};
 use crate::bind::QueryBinder;
 use crate::plan::*;
 use crate::syntax::tree::CallSyntax;
-use crate::value::BaseType;
+use crate::value::{BaseType, SqlType};
 
 impl QueryBinder<'_> {
     /// Binds a call in an expression. Aggregate, window and set-returning calls are computed by
@@ -33,9 +34,15 @@ impl QueryBinder<'_> {
         let collation = bound.derive_collation();
         bound.declared = bound.declared.with_collation(collation);
         let mut declared = bound.declared.clone();
-        // Names are ordered by their bytes, so the function is applied to keys with that order.
+        // Names and ICU collations have their own order, so the function is applied to keys.
         let mut decoded_type = None;
-        if let Some(key_type) = find_call_key_type(&bound) {
+        let mut decode: fn(BoundExpr, &SqlType) -> BoundExpr = convert_key;
+        if let Some(icu) = find_ordered_operand(&bound).and_then(|it| it.text_order().as_icu()) {
+            let key = encode_reversibly(bound.operands.remove(0), icu)?;
+            decoded_type = Some(std::mem::replace(&mut bound.result, key.result.clone()));
+            bound.operands.insert(0, key);
+            decode = decode_key;
+        } else if let Some(key_type) = find_call_key_type(&bound) {
             let value = bound.operands.remove(0);
             if value.result.element().is_some() {
                 declared.base =
@@ -51,7 +58,7 @@ impl QueryBinder<'_> {
             self.check_aggregate_inputs(call, &aggregate, windows_before, first_read)?;
             let output = self.add_pending_aggregate(call, aggregate)?;
             let output = match &decoded_type {
-                Some(target) => convert_key(output, target),
+                Some(target) => decode(output, target),
                 None => output,
             };
             return Ok(output.declared_as(declared));
@@ -69,7 +76,7 @@ impl QueryBinder<'_> {
             );
         }
         if let Some(target) = &decoded_type {
-            return Ok(convert_key(bound, target).declared_as(declared));
+            return Ok(decode(bound, target).declared_as(declared));
         }
         if !returns_set {
             return Ok(bound);

@@ -10,7 +10,7 @@ use crate::bind::QueryBinder;
 use crate::builtins::{AggregateKind, BuiltInFunction, FunctionBody, TypePattern};
 use crate::catalog::names::quote_key;
 use crate::plan::{BoundExpr, ExprKind};
-use crate::syntax::tree::{SyntaxExpr, TypeSyntax};
+use crate::syntax::tree::{COLLATE_OPERATOR, SyntaxExpr, TypeSyntax};
 use crate::value::{BaseType, DeclaredType, SqlType, SqlValue, StringType, TextOrder};
 
 /// The built-in functions that return `name`, or an array of it.
@@ -242,6 +242,9 @@ impl QueryBinder<'_> {
             && bound.operands.iter().any(|it| self.is_statement_parameter(it))
         {
             self.needs_declared_types = true;
+        }
+        if matches!(expr, SyntaxExpr::Operator(symbol, ..) if symbol == COLLATE_OPERATOR) {
+            return Ok(bound);
         }
         let mut collation = bound.derive_collation();
         let SyntaxExpr::Cast(_, target) = expr else { return Ok(bound.collated_as(collation)) };

@@ -141,7 +141,10 @@ impl QueryBinder<'_> {
             }
             self.count_nodes((keys.len() + outputs.len()) / COMPARISONS_PER_NODE)?;
             let known = (0..keys.len()).find(|at| {
-                key_outputs[*at] == output && keys[*at] == key && keys[*at].result == key.result
+                key_outputs[*at] == output
+                    && keys[*at] == key
+                    && keys[*at].result == key.result
+                    && keys[*at].text_order().as_icu() == key.text_order().as_icu()
             });
             positions.push(known.unwrap_or(keys.len()));
             if known.is_none() {

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::expr::casts::{assign, convert, unify_types};
+use super::expr::collations::{StringTest, refuse_nondeterministic};
 use super::expr::name_order::truncate_branch;
 use super::expr::type_names::unify_declared;
 use super::{PendingCalls, QueryBinder, QueryOutput, VisibleCte, describe_columns};
@@ -73,12 +74,27 @@ pub(super) fn sort_rows(
     }
 }
 
-/// The slots of the keys by which `plan`, a query with `ORDER BY`, is sorted.
-fn list_sort_slots(plan: &PlanNode) -> Vec<usize> {
+/// The slots and directions of the keys by which `plan`, a query with `ORDER BY`, is sorted.
+fn list_sort_keys(plan: &PlanNode) -> Vec<(usize, SortDirection)> {
     match plan {
-        PlanNode::Sort(sort) => sort.keys.iter().map(|(at, _)| sort.slots.start + at).collect(),
-        other => other.list_inputs().into_iter().flat_map(list_sort_slots).collect(),
+        PlanNode::Sort(sort) => {
+            sort.keys.iter().map(|(at, direction)| (sort.slots.start + at, *direction)).collect()
+        }
+        other => other.list_inputs().into_iter().flat_map(list_sort_keys).collect(),
     }
+}
+
+/// Refuses a set operation that compares rows, if a column has a nondeterministic collation.
+fn check_set_columns(
+    operator: SetOperator,
+    is_all: bool,
+    columns: &[(String, BoundExpr)],
+) -> SqlResult<()> {
+    let compares_rows = !is_all || !matches!(operator, SetOperator::Union);
+    if compares_rows && columns.iter().any(|(_, it)| StringTest::Equality.needs_key(it)) {
+        return refuse_nondeterministic("a set operation other than UNION ALL");
+    }
+    Ok(())
 }
 
 /// If `plan`, the input of a limit, is the only reader of one of `ctes` and reads it once, lets
@@ -115,7 +131,7 @@ pub(super) fn name_slots(
 
 pub(super) fn declare_columns(columns: &mut [(String, BoundExpr)], declared: Vec<DeclaredType>) {
     for ((_, column), declared) in columns.iter_mut().zip(declared) {
-        column.declared = declared.fit(&column.result);
+        column.declared = declared.with_implicit_collation().fit(&column.result);
     }
 }
 
@@ -199,7 +215,11 @@ impl QueryBinder<'_> {
                 bail!(sqlstate::SYNTAX_ERROR, "WITH TIES cannot be specified without ORDER BY");
             }
             stream_limited_cte(&output.plan, &ctes);
-            let ties = if query.has_ties { list_sort_slots(&output.plan) } else { Vec::new() };
+            let keys = if query.has_ties { list_sort_keys(&output.plan) } else { Vec::new() };
+            if keys.iter().any(|(_, direction)| direction.text_order.is_nondeterministic()) {
+                return refuse_nondeterministic("WITH TIES");
+            }
+            let ties = keys.into_iter().map(|(slot, _)| slot).collect();
             output.plan = PlanNode::Limit { input: Box::new(output.plan), limit, offset, ties };
         }
         if !ctes.is_empty() {
@@ -309,6 +329,7 @@ impl QueryBinder<'_> {
                 alias.name
             );
         }
+        check_set_columns(SetOperator::Union, is_all, &columns)?;
         let sides =
             Box::new([project_into(first, &columns, base)?, project_into(next, &columns, base)?]);
         let plan = PlanNode::SetOperation {
@@ -395,6 +416,7 @@ impl QueryBinder<'_> {
         right: QueryOutput,
     ) -> SqlResult<QueryOutput> {
         let (columns, base) = self.unify_columns(&left, &right)?;
+        check_set_columns(operator, is_all, &columns)?;
         let sides =
             Box::new([project_into(left, &columns, base)?, project_into(right, &columns, base)?]);
         Ok(QueryOutput {

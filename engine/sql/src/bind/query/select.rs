@@ -12,10 +12,12 @@ use super::grouping::{BoundGrouping, check_grouping};
 use super::row_locks::RowLockCalls;
 use super::{NamedExprs, declare_columns, find_output, name_slots, sort_rows};
 use crate::base::{SqlResult, sqlstate};
+use crate::bind::expr::collations::{StringTest, encode_for_equality, refuse_nondeterministic};
 use crate::bind::{NameScope, QueryBinder, QueryOutput};
+use crate::optimize::rules::index_conditions::strip_utf8_encoding;
 use crate::plan::*;
 use crate::syntax::tree::*;
-use crate::value::SqlType;
+use crate::value::{SqlType, TextOrder};
 
 /// The parts of a `SELECT` that are evaluated after aggregation.
 struct SelectTail {
@@ -240,6 +242,9 @@ impl QueryBinder<'_> {
             && key_sets.is_empty()
             && self.pending.groupings.is_empty()
             && !grouping.keys.iter().any(BoundExpr::is_volatile);
+        if !is_plain && grouping.keys.iter().any(|key| StringTest::Equality.needs_key(key)) {
+            return refuse_nondeterministic("this form of GROUP BY");
+        }
         let input = Box::new(self.expand_sets(input, key_sets)?);
         let sets = if is_plain { Vec::new() } else { self.plan_grouping_sets(&grouping)? };
         let carried = tail.list_read_slots(available.iter().copied());
@@ -255,7 +260,8 @@ impl QueryBinder<'_> {
             available.extend(set.key_slots.iter());
             available.extend(set.masks.iter().map(|(slot, _)| slot));
         }
-        let groups = PlanNode::Aggregate { input, keys: grouping.keys, sets, calls, carried };
+        let keys = grouping.keys.into_iter().map(encode_for_equality).collect::<SqlResult<_>>()?;
+        let groups = PlanNode::Aggregate { input, keys, sets, calls, carried };
         Ok(PlanNode::Filter(Box::new(groups), std::mem::take(&mut tail.having)))
     }
 
@@ -315,7 +321,7 @@ impl QueryBinder<'_> {
         sort_keys: &[(usize, SortDirection)],
     ) -> SqlResult<Option<Vec<usize>>> {
         let Some(on) = &select.distinct else { return Ok(None) };
-        let distinct: Vec<usize> = if on.is_empty() {
+        let mut distinct: Vec<usize> = if on.is_empty() {
             (0..visible).collect()
         } else {
             on.iter()
@@ -331,6 +337,18 @@ impl QueryBinder<'_> {
                 sqlstate::INVALID_COLUMN_REFERENCE,
                 "ORDER BY expressions must match those of SELECT DISTINCT"
             );
+        }
+        // Under a nondeterministic collation, a hidden column with the key replaces the string.
+        for at in &mut distinct {
+            let (_, output) = &outputs[*at];
+            if StringTest::Equality.needs_key(output) {
+                if output.is_volatile() {
+                    return refuse_nondeterministic("DISTINCT of a volatile expression");
+                }
+                let key = encode_for_equality(self.record_use(output.clone())?)?;
+                *at = outputs.len();
+                outputs.push((String::new(), key));
+            }
         }
         Ok(Some(distinct))
     }
@@ -432,7 +450,18 @@ impl QueryBinder<'_> {
             return Ok(at);
         }
         let key = self.bind_expr(key)?;
-        Ok(outputs.iter().position(|output| output.1 == key).unwrap_or_else(|| {
+        // Equal expressions can differ in their collations. `ORDER BY x COLLATE "C"` arrives as a
+        // conversion to bytes.
+        let (value, order) = match strip_utf8_encoding(&key) {
+            Some(text) => (text, TextOrder::Bytes),
+            None => (&key, key.text_order().to_implicit()),
+        };
+        let has_order = |output: &BoundExpr| output.text_order().to_implicit() == order;
+        let position = outputs.iter().position(|(_, output)| {
+            (output == value && has_order(output))
+                || (*output == key && key.result == SqlType::Bytea)
+        });
+        Ok(position.unwrap_or_else(|| {
             outputs.push((String::new(), key));
             outputs.len() - 1
         }))

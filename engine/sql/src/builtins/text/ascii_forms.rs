@@ -30,7 +30,8 @@ impl BuiltInFunction {
     /// The form to call for arguments with these collations.
     pub(crate) fn choose_form(&self, collations: impl Iterator<Item = TextOrder>) -> &Self {
         let Some(ascii_form) = self.ascii_form.as_deref() else { return self };
-        if collations.max() == Some(TextOrder::Bytes) { ascii_form } else { self }
+        let common = collations.max().unwrap_or_default();
+        if common.to_implicit() == TextOrder::Bytes { ascii_form } else { self }
     }
 
     /// Whether `called` is this function or its ASCII form.

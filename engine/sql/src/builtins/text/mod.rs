@@ -3,6 +3,7 @@
 pub(super) mod accents;
 pub(super) mod ascii_forms;
 pub(super) mod binary_strings;
+pub(crate) mod collation_keys;
 pub(super) mod fuzzy;
 pub(super) mod patterns;
 pub(super) mod regex_calls;

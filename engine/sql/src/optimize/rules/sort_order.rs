@@ -18,7 +18,7 @@ impl SortDirection {
         let text_order = if TextOrder::varies_by_field(&key.result) {
             TextOrder::Fields
         } else {
-            self.text_order.max(key.text_order())
+            self.text_order.max(key.text_order()).to_implicit()
         };
         Self { json_order: JsonOrder::of(&key.result), text_order, ..self }
     }
@@ -35,8 +35,10 @@ impl ScanPlan {
             let Some(TableField::Column(at)) = self.find_field(encoded.unwrap_or(key)) else {
                 break;
             };
-            // No index has the order of `"char"`.
-            if direction.text_order == TextOrder::Char || order.keys.iter().any(|key| key.0 == at) {
+            // No index has the order of `"char"` or of an ICU collation.
+            if matches!(direction.text_order, TextOrder::Char | TextOrder::Icu(_))
+                || order.keys.iter().any(|key| key.0 == at)
+            {
                 break;
             }
             if encoded.is_some() || direction.text_order == TextOrder::Bytes {

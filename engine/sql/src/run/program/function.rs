@@ -209,8 +209,7 @@ impl SqlSession<'_> {
             // PostgreSQL binds a body that is not a string before any call.
             _ if syntax.program.is_resolved_early => None,
             // A `COLLATE` clause of the caller is not explicit in the body.
-            Some(TextOrder::Explicit) => Some(TextOrder::Database),
-            other => other,
+            other => other.map(TextOrder::to_implicit),
         };
         let cache = if function.is_polymorphic {
             // The argument types of a polymorphic function vary, so its plans are not cached, and

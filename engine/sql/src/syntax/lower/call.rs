@@ -152,13 +152,19 @@ call.argument_names.clear();
             with_fill,
         } = order;
         let mut text_order = TextOrder::Database;
+        let built_in = match expr {
+            Expr::Collate { collation, .. } => {
+                TextOrder::find_built_in(&self.lower_name(collation)?.name)
+            }
+            _ => None,
+        };
         let expr = match expr {
-            Expr::Collate { expr, collation } if self.is_binary_collation(collation)? => {
+            Expr::Collate { expr, .. } if built_in == Some(TextOrder::Bytes) => {
                 // Sorting by the UTF-8 bytes gives the order of `COLLATE "C"`.
                 let arguments = vec![self.lower_expr(expr)?, make_literal("UTF8")];
                 self.call_built_in("convert_to", arguments)
             }
-            Expr::Collate { expr, .. } => {
+            Expr::Collate { expr, .. } if built_in == Some(TextOrder::Database) => {
                 text_order = TextOrder::Explicit;
                 self.lower_expr(expr)?
             }

@@ -347,19 +347,6 @@ impl<'a> TreeLowering<'a> {
         Ok(self.make_operator(operator, vec![text, pattern]))
     }
 
-    /// Whether `collation` sorts by code point, as opposed to being a name of the default
-    /// collation.
-    pub(in crate::syntax) fn is_binary_collation(
-        &mut self,
-        collation: &ast::ObjectName,
-    ) -> SqlResult<bool> {
-        match self.lower_name(collation)?.name.as_str() {
-            "C" | "POSIX" | "ucs_basic" => Ok(true),
-            "default" | "unicode" | "und-x-icu" | "en-x-icu" | "en-US-x-icu" => Ok(false),
-            other => refuse!(format!("the collation \"{other}\""), "Omit it, or use \"C\"."),
-        }
-    }
-
     fn lower_value(&mut self, value: &ast::ValueWithSpan) -> SqlResult<SyntaxExpr> {
         use ast::Value::*;
         let ast::ValueWithSpan { value, span } = value;
@@ -546,11 +533,10 @@ impl<'a> TreeLowering<'a> {
                 self.make_operator(if *negated { "!~" } else { "~" }, vec![text, pattern])
             }
             Expr::Collate { expr, collation } => {
-                if self.is_binary_collation(collation)? {
-                    refuse!("this collation outside ORDER BY", "Compare convert_to(text, 'UTF8').");
-                }
-                let operand = self.lower_expr(expr)?;
-                self.make_operator(COLLATE_OPERATOR, vec![operand])
+                let name = self.lower_name(collation)?;
+                let mut operands = vec![self.lower_expr(expr)?, make_literal(&name.name)];
+                operands.extend(name.schema.as_deref().map(make_literal));
+                self.make_operator(COLLATE_OPERATOR, operands)
             }
             Expr::AnyOp { left, compare_op, right, is_some: _ } => {
                 self.lower_quantified(left, self.lower_symbol(compare_op)?, false, right)?

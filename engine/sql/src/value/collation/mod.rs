@@ -3,6 +3,7 @@
 //! Indexes with `$collate1` store sort keys, which ICU does not keep stable. The crate is therefore
 //! pinned. An update that changes a key needs a new index function, and a rebuild of those indexes.
 
+pub(crate) mod icu;
 pub(crate) mod sort_key;
 
 use std::borrow::Cow;
@@ -51,7 +52,12 @@ impl JsonOrder {
 impl DeclaredType {
     /// Whether its strings have the collation `C` instead of the linguistic order.
     pub fn has_byte_order(&self) -> bool {
-        self.effective_collation() == TextOrder::Bytes
+        self.effective_collation().to_implicit() == TextOrder::Bytes
+    }
+
+    /// The ICU collation of its strings, unless they have the linguistic order or that of `C`.
+    pub fn icu_collation(&self) -> Option<icu::IcuCollation> {
+        self.collation.as_icu()
     }
 }
 

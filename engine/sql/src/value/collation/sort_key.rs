@@ -63,6 +63,9 @@ fn write_text(text: &str, order: KeyOrder, key: &mut Vec<u8>) {
             write_bytes(text.as_bytes(), key);
         }
         KeyOrder::Collated(TextOrder::Char, _) => key.push(read_char_byte(text)),
+        KeyOrder::Collated(TextOrder::Icu(collation), _) => {
+            write_bytes(&collation.build_key(text), key);
+        }
         KeyOrder::Collated(..) => write_bytes(&build_sort_key(text), key),
     }
 }

@@ -15,8 +15,8 @@ use super::reader::{ByteReader, report_invalid_format};
 use crate::base::limits::check_value_depth;
 use crate::base::{FullName, SqlResult};
 use crate::value::{
-    BaseType, DeclaredDomain, DeclaredType, EnumType, ExactDecimal, JsonValue, RowType, SqlType,
-    SqlValue, StringType, StructuredType, TextOrder, TimeInterval,
+    BaseType, DeclaredDomain, DeclaredType, EnumType, ExactDecimal, IcuCollation, JsonValue,
+    RowType, SqlType, SqlValue, StringType, StructuredType, TextOrder, TimeInterval,
 };
 
 /// Each is written as its position.
@@ -33,6 +33,8 @@ const FLAGGED_TYPES: [BaseType; 4] = [
 /// Each is written as its position.
 const COLLATIONS: [TextOrder; 4] =
     [TextOrder::Database, TextOrder::Inherited, TextOrder::Bytes, TextOrder::Explicit];
+/// Follows those positions, and precedes the bytes of an ICU collation.
+const ICU_COLLATION: u8 = 4;
 
 /// The maximum capacity that is reserved for a list before its items have been read.
 const RESERVED_ITEMS_MAX: usize = 64;
@@ -251,8 +253,17 @@ impl ValuePacker<'_> {
         let position = STRING_TYPES.iter().position(|it| *it == declared.string_type());
         self.output.push(position.unwrap_or(0) as u8);
         self.output.extend(FLAGGED_TYPES.map(|it| u8::from(it == declared.base)));
-        let collation = COLLATIONS.iter().position(|it| *it == declared.collation);
-        self.output.push(collation.unwrap_or(0) as u8);
+        let collation = match declared.collation {
+            TextOrder::Icu(collation) | TextOrder::ExplicitIcu(collation) => {
+                self.output.push(ICU_COLLATION);
+                self.output.extend(collation.to_bytes());
+                return;
+            }
+            TextOrder::ExplicitBytes => TextOrder::Bytes,
+            other => other,
+        };
+        let position = COLLATIONS.iter().position(|it| *it == collation);
+        self.output.push(position.unwrap_or(0) as u8);
     }
 
     fn write_type(&mut self, written: &SqlType) {
@@ -422,13 +433,11 @@ impl<'a> ValueUnpacker<'a> {
                 base = flagged;
             }
         }
-        Ok(DeclaredType {
-            base,
-            collation: *COLLATIONS
-                .get(usize::from(self.reader.read_u8()?))
-                .ok_or_else(report_invalid_format)?,
-            ..DeclaredType::default()
-        })
+        let collation = match self.reader.read_u8()? {
+            ICU_COLLATION => TextOrder::Icu(IcuCollation::from_bytes(self.reader.read_array()?)),
+            position => *COLLATIONS.get(usize::from(position)).ok_or_else(report_invalid_format)?,
+        };
+        Ok(DeclaredType { base, collation, ..DeclaredType::default() })
     }
 
     fn read_type(&mut self, depth: usize) -> SqlResult<SqlType> {

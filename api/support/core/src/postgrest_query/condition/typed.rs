@@ -50,7 +50,7 @@ impl RowCondition {
         })
     }
 
-    /// Whether it depends on what ordinary JSON lacks in a row of this type: the collation `C`,
+    /// Whether it depends on what ordinary JSON lacks in a row of this type: a collation,
     /// the length of a `name`, the spacing of `json`, or the bounds of an array.
     pub fn has_inexact_filter(&self, row_type: &RowType) -> bool {
         self.has(&|condition| matches!(condition, Self::Compare(it) if it.is_inexact(row_type)))
@@ -64,6 +64,10 @@ impl ColumnCondition {
         let uses_collation =
             matches!(self.operator, Range(_) | Like { any_case: true } | Match { .. });
         if uses_collation && row_type.declared_types()[at].has_byte_order() {
+            return true;
+        }
+        let icu_collation = row_type.declared_types()[at].icu_collation();
+        if icu_collation.is_some_and(|it| uses_collation || !it.is_deterministic()) {
             return true;
         }
         let is_equality = matches!(self.operator, Equal | Distinct | In);

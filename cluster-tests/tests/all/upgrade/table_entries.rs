@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Cluster, NodeId, Options};
+use cluster_tests::{Cluster, NodeId, Options, wait_until};
 use serde_json::json;
 
 use super::{SOON, find_release, start_release, upgrade_node};
@@ -64,7 +64,7 @@ async fn a_new_leader_finishes_the_conversion_of_tables() -> Result<()> {
         ensure!(!list_converted(&cluster, 2).await?.is_empty());
         Ok(())
     };
-    let (upgraded, begun) = tokio::join!(upgraded, cluster.wait_until(SOON, "a table", has_begun));
+    let (upgraded, begun) = tokio::join!(upgraded, wait_until(SOON, "a table", has_begun));
     upgraded.and(begun)?;
     cluster.node(1).kill()?;
     let has_finished = || async {

@@ -86,6 +86,8 @@ pub(crate) struct DefinitionReader {
     pub(crate) notices: Vec<SqlNotice>,
     /// Something was dropped or retyped that an unchanged table may depend on.
     pub(crate) revalidates_all: bool,
+    /// The tables to check and record again even if they seem unchanged.
+    pub(crate) revalidated: BTreeSet<FullName>,
     /// The stored name of each sequence that statements have renamed, or `None` for a new one.
     pub(crate) sequence_origins: BTreeMap<FullName, Option<FullName>>,
     /// The former collections of renamed tables.
@@ -146,6 +148,7 @@ impl DefinitionReader {
             origin: None,
             notices: Vec::new(),
             revalidates_all: false,
+            revalidated: BTreeSet::new(),
             sequence_origins: BTreeMap::new(),
             renamed_collections: Vec::new(),
             native_histories: BTreeMap::new(),

@@ -563,6 +563,7 @@ impl DefinitionReader {
                 let error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message);
                 return Err(advise(error, "Drop that first, and create it again afterwards."));
             }
+            self.revalidated.insert(dependent.parent);
         }
         Ok(())
     }
@@ -680,7 +681,7 @@ impl DefinitionReader {
                 self.edit_column(key, &name)?.column_type = column_type;
                 self.edit_table(key, USE_COLLECTION_API)?.inexact_columns.remove(&name);
                 self.is_stale = true;
-                self.revalidates_all = true;
+                self.revalidate_column(key, &name);
                 self.edit_column(key, &name)?.collation = ColumnCollation::OfType;
                 self.apply_collation(cursor, key, &name)?;
                 if cursor.eat("using") {

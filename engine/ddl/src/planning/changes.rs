@@ -287,23 +287,27 @@ fn describe_wanted(
             table.indexes.sort_by_key(|index| !index.is_constraint);
         }
     }
+    let revalidated = reader.revalidated.clone();
     // Unless it is local, a change of one table can remove what the key of another needs.
     let checked = if reader.revalidates_all
         || model.domains != old.model.domains
         || model.native_collections != old.model.native_collections
     {
         model.tables.iter().collect()
-    } else if is_local_change(&old.model, &model) {
+    } else if revalidated.is_empty() && is_local_change(&old.model, &model) {
         edited
     } else {
-        let changed = model.tables.list_differences(&old.model.tables, PartialEq::eq);
+        let mut changed = model.tables.list_differences(&old.model.tables, PartialEq::eq);
+        changed.extend(&revalidated);
         let referencing = changed.iter().flat_map(|key| model.list_referencing(key));
         let existing = changed.iter().filter_map(|key| model.tables.get_key_value(*key));
         BTreeMap::from_iter(existing.chain(referencing)).into_iter().collect()
     };
-    let is_affected =
-        |revalidates_all: bool, table: &ModelTable| revalidates_all || table.origin.is_some();
-    for (_, table) in checked.iter().filter(|(_, it)| is_affected(reader.revalidates_all, it)) {
+    let revalidates_all = reader.revalidates_all;
+    let is_affected = |key: &FullName, table: &ModelTable| {
+        revalidates_all || table.origin.is_some() || revalidated.contains(key)
+    };
+    for (_, table) in checked.iter().filter(|(key, it)| is_affected(key, it)) {
         check_storage(&reader.model, table).map_err(attribute(table.origin))?;
     }
     refuse_hidden_types(&reader.model)?;
@@ -324,7 +328,7 @@ fn describe_wanted(
     let keys: BTreeSet<_> = if reader.revalidates_all || old.stored.awaits_access_conversion() {
         model.tables.keys().collect()
     } else {
-        changed.iter().chain(old.outdated()).collect()
+        changed.iter().chain(old.outdated()).chain(&revalidated).collect()
     };
     let mut records = BTreeMap::new();
     for (key, table) in keys.into_iter().filter_map(|key| model.tables.get_key_value(key)) {
@@ -335,7 +339,7 @@ fn describe_wanted(
         let access = old.can_convert_entries().then(|| Box::new(derivation.describe_access(key)));
         let record =
             SqlTableSchema { source, access, ..described.expect("each table has a record") };
-        if is_affected(reader.revalidates_all, table) {
+        if is_affected(key, table) {
             bind_expressions(&derivation.compiled, key, table, &record)
                 .map_err(attribute(table.origin))?;
         }

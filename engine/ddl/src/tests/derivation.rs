@@ -55,6 +55,10 @@ const STATEMENTS: &[&str] = &[
     "drop trigger $p on $t",
     "alter table $t add column $p serial",
     "alter table $t rename who to $p",
+    "alter table $t rename team to $p",
+    "alter table $t alter team type bigint",
+    "alter table $t alter id type bigint",
+    "alter table $t add foreign key (who) references $u (who) on update cascade",
     "alter table $t add foreign key (who) references auth.users on update cascade",
     "alter table $t owner to editor",
     "alter table $t force row level security",
@@ -275,6 +279,18 @@ fn dropping_a_serial_table_checks_other_tables_only_if_they_use_its_sequence() {
         reader.drop_owned_sequences(&FullName::new("public", table), None);
         assert_eq!(reader.revalidates_all, is_used, "{table}");
     }
+}
+
+#[test]
+fn a_changed_column_revalidates_only_the_tables_that_can_use_it() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, INITIAL_SCHEMA);
+    apply(&mut stored, "alter table members add foreign key (team) references teams");
+    let mut reader = StoredState::load(&stored).unwrap().start_reader();
+    reader.revalidate_column(&FullName::new("public", "teams"), "who");
+    let names: Vec<_> = reader.revalidated.iter().map(|key| key.name.as_str()).collect();
+    assert_eq!(names, ["members", "teams"]);
+    assert!(!reader.revalidates_all);
 }
 
 #[test]

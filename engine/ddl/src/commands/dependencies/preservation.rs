@@ -11,14 +11,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aerodb_sql::catalog::names::{BoundNames, CatalogObject, ObjectRename};
-use aerodb_sql::{ErrorKind, SqlResult};
+use aerodb_sql::{ErrorKind, FullName, SqlResult};
 
 use super::definitions::{Definition, DefinitionKind};
 use super::graph::BoundDefinition;
 use crate::commands::reader::DefinitionReader;
 use crate::derivation::validate::check_storage;
-use crate::model::PartKind;
 use crate::model::column_edits::ColumnEdit;
+use crate::model::{PartKind, list_keys};
 use crate::syntax::cursor::refuse;
 
 /// A definition whose meaning must survive a change.
@@ -126,8 +126,24 @@ impl DefinitionReader {
             from => self.model.identities.rename(&from.clone().into(), &rename.to.clone().into()),
         }
         self.is_stale = true;
-        self.revalidates_all = true;
+        if let CatalogObject::Column { relation, name } = &rename.to {
+            self.revalidate_column(relation, name);
+            self.revalidated.extend(preserved.iter().map(|it| it.definition.parent.clone()));
+        } else {
+            self.revalidates_all = true;
+        }
         self.restore_meaning(preserved, Some(rename), &format!("renaming {}", rename.from))
+    }
+
+    /// Marks the tables that can depend on a renamed or retyped column other than through an
+    /// expression. No table can store the row type of another.
+    pub(crate) fn revalidate_column(&mut self, relation: &FullName, name: &str) {
+        // The stored form of a primary key passes along chains of foreign keys.
+        if self.model.tables.get(relation).is_none_or(|table| table.is_key_column(name)) {
+            self.revalidates_all = true;
+        }
+        self.revalidated.insert(relation.clone());
+        self.revalidated.extend(list_keys(self.model.list_referencing(relation)));
     }
 
     /// Computes both rewrites before the change, while the old names still resolve.

@@ -198,7 +198,9 @@ impl LenientReader {
         let state = (&self.reader.model, compiled);
         let mut reduced = Vec::new();
         for (key, table) in &self.reader.model.tables {
-            let is_affected = self.reader.revalidates_all || table.origin.is_some();
+            let is_affected = self.reader.revalidates_all
+                || table.origin.is_some()
+                || self.reader.revalidated.contains(key);
             if is_affected && check_table(state, key, table).is_err() {
                 reduced.push((key.clone(), reduce_table(state, key, table)));
             }

@@ -5,6 +5,7 @@
 //! Usage: `definitions add_column|create_policy TABLES`
 
 use aerodb_ddl::{StoredCatalog, apply_plan, classify_script, plan_statements};
+use aerodb_proto::FEATURE_LEVEL_12;
 
 /// The number of statements that warm up the planner's cache. As many are then measured.
 const STATEMENTS: usize = 10;
@@ -48,7 +49,7 @@ fn main() {
     };
     let tables: usize = arguments.next().map_or(10, |it| it.parse().expect("a number of tables"));
     let schema: String = (0..tables).map(render_table).collect();
-    let mut stored = StoredCatalog::default();
+    let mut stored = StoredCatalog { feature_level: FEATURE_LEVEL_12, ..StoredCatalog::default() };
     apply(&mut stored, &schema);
 
     let mut run = |name: &str| {

@@ -69,7 +69,7 @@ thread_local! {
 }
 
 /// The rules of an ICU collation, without its name. It is packed into six bytes, because every
-/// expression and sort key has room for one.
+/// expression and sort key can contain one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct IcuCollation {
     /// Lowercase letters, padded with zeros.

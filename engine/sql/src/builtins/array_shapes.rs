@@ -154,10 +154,11 @@ fn read_item_count(arguments: &[SqlValue], code: SqlState) -> SqlResult<usize> {
 fn register_reordering(r: &mut FunctionRegistry) {
     r.add_recent(
         "array_sort",
-        "array: T[], descending: bool = false -> T[]; \
+        "unprinted array: T[], descending: bool = false -> T[]; \
          array: T[], descending: bool, nulls_first: bool -> T[]",
         sort_array,
     );
+    r.add_without_body("array_sort", "T[] -> T[]; array: T[], descending: bool -> T[]");
     r.add_recent("array_reverse", "T[] -> T[]", |_, a| {
         Ok(a[0].with_items(a[0].items().iter().rev().cloned().collect()))
     });
@@ -201,10 +202,14 @@ fn register_bounds(r: &mut FunctionRegistry) {
     r.add_accessor("array_dims", "T[] -> text", |_, a| {
         Ok(if a[0].items().is_empty() { Null } else { SqlValue::text(a[0].format_bounds()) })
     });
-    r.add("generate_subscripts", "T[], int4, reverse: bool = false -> setof int4", |c, a| {
-        let subscripts = find_bounds(a).into_iter().flatten().map(Int).map(Ok);
-        if a[2].is_true() { c.collect(subscripts.rev()) } else { c.collect(subscripts) }
-    });
+    r.add(
+        "generate_subscripts",
+        "T[], int4, bool as reverse: bool = false -> setof int4",
+        |c, a| {
+            let subscripts = find_bounds(a).into_iter().flatten().map(Int).map(Ok);
+            if a[2].is_true() { c.collect(subscripts.rev()) } else { c.collect(subscripts) }
+        },
+    );
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
@@ -230,13 +235,21 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         let kept = a[0].items().len() - read_item_count(a, sqlstate::ARRAY_SUBSCRIPT_ERROR)?;
         take_slice(&a[0], &[Int(i64::MIN), Int(a[0].lower_bound() + kept as i64 - 1)])
     });
-    r.add_non_strict("array_append", "T[], T -> T[]", |_, a| {
-        add_element(&a[0], [a[0].items(), &a[1..]])
-    });
-    r.add_non_strict("array_prepend", "T, T[] -> T[]", |_, a| {
-        add_element(&a[1], [&a[..1], a[1].items()])
-    });
-    r.add_non_strict("array_cat", "T[], T[] -> T[]", concatenate);
+    r.add_non_strict(
+        "array_append",
+        "anycompatiblearray, anycompatible -> anycompatiblearray",
+        |_, a| add_element(&a[0], [a[0].items(), &a[1..]]),
+    );
+    r.add_non_strict(
+        "array_prepend",
+        "anycompatible, anycompatiblearray -> anycompatiblearray",
+        |_, a| add_element(&a[1], [&a[..1], a[1].items()]),
+    );
+    r.add_non_strict(
+        "array_cat",
+        "anycompatiblearray, anycompatiblearray -> anycompatiblearray",
+        concatenate,
+    );
     r.add_non_strict("array_fill", "T, int4[] -> T[]; T, int4[], int4[] -> T[]", fill_array);
     let stack = AggregateKind::Collect(|_, a| SqlValue::accumulate_arrays(a.to_vec()));
     r.register("array_agg", "T[] -> T[]", FunctionBody::Aggregate(stack), |it| {

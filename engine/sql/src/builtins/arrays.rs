@@ -82,12 +82,12 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             (it.is_strict, it.reads_arguments, it.units) = (false, false, 1)
         });
     }
-    r.add_non_strict("greatest", "T, T... -> T", |c, a| {
+    r.add_non_strict("greatest", "unprinted T, T... -> T", |c, a| {
         let json_order = JsonOrder::of(c.result);
         let values = a.iter().filter(|it| !it.is_null()).rev();
         Ok(values.max_by(|x, y| x.collate_with(y, json_order)).cloned().unwrap_or_default())
     });
-    r.add_non_strict("least", "T, T... -> T", |c, a| {
+    r.add_non_strict("least", "unprinted T, T... -> T", |c, a| {
         let json_order = JsonOrder::of(c.result);
         Ok(a.iter().min_by(|x, y| x.collate_with(y, json_order)).cloned().unwrap_or_default())
     });
@@ -105,23 +105,34 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         let right = a[1].clone().flatten();
         Ok(Bool(search_items(left.items(), right.items()).any(|is_found| is_found)))
     });
-    r.add_non_strict("array_remove", "T[], T -> T[]", |_, a| {
-        a[0].require_one_dimension()?;
-        let kept = a[0].items().iter().filter(|item| **item != a[1]);
-        Ok(if a[0].is_null() { Null } else { a[0].with_items(kept.cloned().collect()) })
-    });
-    r.add_non_strict("array_replace", "T[], T, T -> T[]", |_, a| {
-        Ok(if a[0].is_null() { Null } else { replace_elements(&a[0], &a[1], &a[2]) })
-    });
-    r.add_non_strict("array_position", "T[], T -> int4; T[], T, int4 -> int4", |_, a| {
-        let start = match a.get(2) {
-            Some(Null) => {
-                bail!(sqlstate::NULL_VALUE_NOT_ALLOWED, "initial position must not be null")
-            }
-            given => given.map_or(i64::MIN, SqlValue::int),
-        };
-        Ok(list_positions(a)?.find(|subscript| *subscript >= start).map_or(Null, Int))
-    });
+    r.add_non_strict(
+        "array_remove",
+        "anycompatiblearray, anycompatible -> anycompatiblearray",
+        |_, a| {
+            a[0].require_one_dimension()?;
+            let kept = a[0].items().iter().filter(|item| **item != a[1]);
+            Ok(if a[0].is_null() { Null } else { a[0].with_items(kept.cloned().collect()) })
+        },
+    );
+    r.add_non_strict(
+        "array_replace",
+        "anycompatiblearray, anycompatible, anycompatible -> anycompatiblearray",
+        |_, a| Ok(if a[0].is_null() { Null } else { replace_elements(&a[0], &a[1], &a[2]) }),
+    );
+    r.add_non_strict(
+        "array_position",
+        "anycompatiblearray, anycompatible -> int4; \
+         anycompatiblearray, anycompatible, int4 -> int4",
+        |_, a| {
+            let start = match a.get(2) {
+                Some(Null) => {
+                    bail!(sqlstate::NULL_VALUE_NOT_ALLOWED, "initial position must not be null")
+                }
+                given => given.map_or(i64::MIN, SqlValue::int),
+            };
+            Ok(list_positions(a)?.find(|subscript| *subscript >= start).map_or(Null, Int))
+        },
+    );
     r.add_non_strict("array_to_string", "T[], text -> text; T[], text, text -> text", |c, a| {
         if a[0].is_null() || a[1].is_null() {
             return Ok(Null);
@@ -135,24 +146,26 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             items.map(|item| c.format(item)).collect::<SqlResult<Vec<_>>>()?.join(a[1].str()),
         ))
     });
-    r.add_non_strict("array_positions", "T[], T -> int4[]", |_, a| {
+    r.add_non_strict("array_positions", "anycompatiblearray, anycompatible -> int4[]", |_, a| {
         Ok(if a[0].is_null() {
             Null
         } else {
             SqlValue::array(list_positions(a)?.map(Int).collect())
         })
     });
-    r.add_non_strict("enum_range", "T -> T[]", |c, _| list_labels(c).map(SqlValue::array));
-    r.add_non_strict("enum_range", "T, T -> T[]", |c, a| {
+    r.add_non_strict("enum_range", "anyenum -> T[]", |c, _| list_labels(c).map(SqlValue::array));
+    r.add_non_strict("enum_range", "anyenum, anyenum -> T[]", |c, a| {
         let mut labels = list_labels(c)?;
         // A null upper bound needs no special case, because null sorts after every label.
         labels.retain(|label| (a[0].is_null() || *label >= a[0]) && *label <= a[1]);
         Ok(SqlValue::array(labels))
     });
-    r.add_non_strict("enum_first", "T -> T", |c, _| {
+    r.add_non_strict("enum_first", "anyenum -> anyenum", |c, _| {
         Ok(list_labels(c)?.into_iter().next().unwrap_or_default())
     });
-    r.add_non_strict("enum_last", "T -> T", |c, _| Ok(list_labels(c)?.pop().unwrap_or_default()));
+    r.add_non_strict("enum_last", "anyenum -> anyenum", |c, _| {
+        Ok(list_labels(c)?.pop().unwrap_or_default())
+    });
     r.add("unnest", "T[] -> setof T", |_, a| Ok(a[0].clone().flatten()));
-    r.add_collector("array_agg", "T -> T[]", |_, a| Ok(SqlValue::array(a.to_vec())));
+    r.add_collector("array_agg", "anynonarray -> T[]", |_, a| Ok(SqlValue::array(a.to_vec())));
 }

@@ -160,24 +160,28 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     });
     r.add_extension(
         "sign",
-        "payload: json, secret: text, algorithm: text = HS256 -> text",
+        "unprinted payload: json, secret: text, algorithm: text = HS256 -> text",
         sign_token,
     );
     r.add_extension("crypt", "text, text -> text", hash_password);
     for (names, signatures, body) in [
-        ("gen_salt", "text, rounds: int4 = 6 -> text", generate_salt as super::ScalarBody),
+        ("gen_salt", "text, int4 as rounds: int4 = 6 -> text", generate_salt as super::ScalarBody),
         ("uuid_generate_v1 uuid_generate_v1mc", "-> uuid", generate_timed_uuid),
     ] {
         r.register(names, signatures, FunctionBody::Scalar(body), |it| {
             (it.is_volatile, it.is_extension) = (true, true);
         });
     }
-    r.add_extension("uuid_generate_v3", "uuid, text -> uuid", |_, a| {
-        derive_uuid(a, "md5", Builder::from_md5_bytes)
-    });
-    r.add_extension("uuid_generate_v5", "uuid, text -> uuid", |_, a| {
-        derive_uuid(a, "sha1", Builder::from_sha1_bytes)
-    });
+    r.add_extension(
+        "uuid_generate_v3",
+        "namespace: uuid as uuid, name: text as text -> uuid",
+        |_, a| derive_uuid(a, "md5", Builder::from_md5_bytes),
+    );
+    r.add_extension(
+        "uuid_generate_v5",
+        "namespace: uuid as uuid, name: text as text -> uuid",
+        |_, a| derive_uuid(a, "sha1", Builder::from_sha1_bytes),
+    );
     r.add_extension("uuid_nil", "-> uuid", |_, _| Ok(Uuid([0; 16])));
     r.add_extension("uuid_ns_dns", "-> uuid", |_, _| {
         Ok(Uuid(uuid::Uuid::NAMESPACE_DNS.into_bytes()))

@@ -67,5 +67,9 @@ fn encode_id(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<Sql
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
-    r.add_extension("id_encode", "int8, salt: text = '', length: int4 = 0 -> text", encode_id);
+    r.add_extension(
+        "id_encode",
+        "unprinted int8, salt: text = '', length: int4 = 0 -> text",
+        encode_id,
+    );
 }

@@ -185,7 +185,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add_extension("skeys", "hstore -> setof text", list_keys);
     r.add_extension("avals", "hstore -> text[]", list_values);
     r.add_extension("svals", "hstore -> setof text", list_values);
-    r.add_extension("each", "hstore -> setof entry text", |c, a| {
+    r.add_extension("each", "hs: hstore as hstore -> setof entry text", |c, a| {
         let SqlType::Row(entry) = c.result else { return Ok(Null) };
         let pairs = a[0].hstore().members().iter();
         c.collect(

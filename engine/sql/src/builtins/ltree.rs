@@ -143,7 +143,8 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     });
     r.add_extension("subpath", "ltree, int4 -> ltree; ltree, int4, int4 -> ltree", select_subpath);
     r.add_extension("index", "ltree, ltree -> int4; ltree, ltree, int4 -> int4", find_subpath);
-    r.add_extension("lca", "ltree, ltree, ltree... -> ltree", find_common_ancestor);
+    r.add_extension("lca", "unprinted ltree, ltree, ltree... -> ltree", find_common_ancestor);
+    r.add_without_body("lca", "ltree, ltree -> ltree; ltree, ltree, ltree -> ltree");
     r.add_extension("lca", "ltree[] -> ltree", |c, a| find_common_ancestor(c, a[0].items()));
     r.add_extension("text2ltree", "text -> ltree", |c, a| {
         c.spend(a[0].str().len() / LABEL_BYTES_PER_UNIT)?;

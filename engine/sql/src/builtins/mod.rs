@@ -1,12 +1,7 @@
 //! The registry of built-in functions, operators and aggregates.
 //!
-//! Signatures are strings such as `text, int4 -> text`:
-//!
-//! - `;` separates overloads.
-//! - `T` is a type variable, `T[]` is an array of it, and `any` accepts any type.
-//! - `name: type = default` declares an optional parameter that can be passed by name.
-//! - `...` marks a variadic parameter.
-//! - `row a:int4 b:text` is a row type.
+//! A function is registered once, with a signature such as `text, int4 -> text` whose syntax
+//! `notation` describes. The binder, `pg_proc` and the printer of definitions all read it.
 //!
 //! The executor charges each call's work budget for the size of the arguments and the result. A
 //! function that can do more work, or build a larger value, must charge for that in advance.
@@ -18,7 +13,9 @@
 mod aggregates;
 mod array_shapes;
 mod arrays;
+mod bodiless;
 mod crypto;
+mod declarations;
 mod effects;
 mod environment;
 mod hashids;
@@ -27,6 +24,7 @@ pub(crate) mod http;
 mod json;
 mod ltree;
 mod networks;
+mod notation;
 mod numbers;
 mod partition_hashes;
 mod pgp;
@@ -46,7 +44,9 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 pub use crypto::HIDDEN_PASSWORD_HASH;
+pub(crate) use declarations::list_declared_overloads;
 pub(crate) use environment::CallEnvironment;
+pub(crate) use notation::WrittenField;
 pub(crate) use numbers::math::add_values;
 pub(crate) use numbers::random::SeededGenerator;
 pub(crate) use numbers::series::{SeriesValues, open_series};
@@ -56,9 +56,11 @@ pub(crate) use sizes::STORED_SIZE_FUNCTION;
 pub(crate) use text::regex_calls::RegexCache;
 pub(crate) use time::datetime::shift;
 
+use self::declarations::RegisteredOverload;
+use self::notation::{TypeSubstitution, WrittenOverload};
 use self::system::SystemFunction;
 use crate::base::{QualifiedName, SqlResult};
-use crate::value::{RowType, SessionZone, SqlMeter, SqlType, SqlValue};
+use crate::value::{SessionZone, SqlMeter, SqlType, SqlValue, StringType};
 
 /// What a built-in function can access besides its arguments.
 pub(crate) struct CallContext<'c, 'a> {
@@ -196,6 +198,10 @@ pub(crate) struct BuiltInParameter {
 pub(crate) struct BuiltInFunction {
     pub(crate) parameters: Vec<BuiltInParameter>,
     pub(crate) result: TypePattern,
+    /// The name of the column for a scalar result in `FROM`. Empty if the function's name is used.
+    pub(crate) result_name: &'static str,
+    /// The string type of the result or of its elements, unless that is `text`.
+    pub(crate) result_string_type: Option<StringType>,
     pub(crate) body: FunctionBody,
     pub(crate) is_variadic: bool,
     pub(crate) returns_set: bool,
@@ -228,6 +234,32 @@ impl PartialEq for BuiltInFunction {
 }
 
 impl BuiltInFunction {
+    fn new(name: &str, written: &WrittenOverload, body: FunctionBody) -> Self {
+        let parameters = written.list_bound_parameters();
+        let result = written.read_result();
+        Self {
+            parameters: parameters.iter().map(|it| it.to_parameter()).collect(),
+            result: result.to_pattern(),
+            result_name: result.name,
+            result_string_type: matches!(result.type_name, "name" | "name[]")
+                .then_some(StringType::Name),
+            body,
+            is_variadic: parameters.iter().any(|it| it.is_variadic),
+            returns_set: written.returns_set(),
+            is_strict: true,
+            is_volatile: false,
+            is_writing: false,
+            is_extension: false,
+            is_recent: false,
+            needs_typed_argument: false,
+            reads_arguments: true,
+            // A named function costs more than an operator.
+            units: if name.starts_with(char::is_alphabetic) { 6 } else { 1 },
+            ascii_form: None,
+            has_ascii_rules: false,
+        }
+    }
+
     /// Whether it is an aggregate or a window function.
     pub(crate) fn combines_rows(&self) -> bool {
         matches!(self.body, FunctionBody::Aggregate(_) | FunctionBody::Window(_))
@@ -239,50 +271,34 @@ impl BuiltInFunction {
     }
 }
 
-fn parse_pattern(text: &str) -> TypePattern {
-    let name = text.trim_end_matches("[]");
-    match (text, SqlType::from_name(name)) {
-        ("T", _) => TypePattern::Element,
-        ("T[]", _) => TypePattern::Array,
-        ("any", _) => TypePattern::Any,
-        (_, Some(exact)) => TypePattern::Exact(if name == text { exact } else { exact.to_array() }),
-        _ if let Some(fields) = text.strip_prefix("row ") => {
-            let fields = fields.split(' ').map(|field| {
-                let (name, type_name) = field.split_once(':').expect("a typed field");
-                let element = type_name.trim_end_matches("[]");
-                let known = SqlType::from_name(element).expect("a known type");
-                (name.to_owned(), if element == type_name { known } else { known.to_array() })
-            });
-            let row_type = RowType::new(fields.collect()).expect("a small row type");
-            TypePattern::Exact(SqlType::Row(row_type))
-        }
-        _ => {
-            // `entry TYPE` is a row of `key text, value TYPE`, as `jsonb_each` returns.
-            let value =
-                text.strip_prefix("entry ").and_then(SqlType::from_name).expect("a known type");
-            let entry =
-                RowType::new(vec![("key".to_owned(), SqlType::Text), ("value".to_owned(), value)]);
-            TypePattern::Exact(SqlType::Row(entry.expect("a small row type")))
+/// Pairs each of the space-separated `names` with each overload in `signatures`.
+///
+/// A name with `json*` is registered for `jsonb` and for `json`, with the types in its signatures
+/// changed to match. A name such as `is_null` stands for the operator `is null`.
+fn expand_registration(names: &str, signatures: &'static str) -> Vec<(String, WrittenOverload)> {
+    const JSON_VARIANTS: [(&str, TypeSubstitution); 2] =
+        [("jsonb", &[]), ("json", &[("jsonb", "json")])];
+    let mut overloads = Vec::new();
+    for name in names.split(' ') {
+        let name = if name.starts_with("is_") { name.replace('_', " ") } else { name.to_owned() };
+        let variant_count = if name.contains("json*") { 2 } else { 1 };
+        for (variant, substitution) in &JSON_VARIANTS[..variant_count] {
+            for signature in signatures.split("; ") {
+                let written = WrittenOverload::parse(signature, substitution);
+                overloads.push((name.replace("json*", variant), written));
+            }
         }
     }
-}
-
-fn parse_parameter(text: &'static str) -> BuiltInParameter {
-    let (name, rest) = text.split_once(": ").unwrap_or(("", text));
-    let (pattern, default) =
-        rest.split_once(" = ").map_or((rest, None), |(pattern, default)| (pattern, Some(default)));
-    let pattern = parse_pattern(pattern.trim_end_matches("..."));
-    let default = default.map(|text| match &pattern {
-        TypePattern::Exact(exact) if text != "null" => {
-            SqlValue::parse(text.trim_matches('\''), exact).expect("a valid default")
-        }
-        _ => SqlValue::Null,
-    });
-    BuiltInParameter { name, pattern, default }
+    overloads
 }
 
 #[derive(Default)]
-pub(crate) struct FunctionRegistry(BTreeMap<String, Vec<BuiltInFunction>>);
+pub(crate) struct FunctionRegistry {
+    /// The overloads that the binder chooses from, by name.
+    functions: BTreeMap<String, Vec<BuiltInFunction>>,
+    /// The signatures that those were built from, and the ones without a body.
+    registered: Vec<RegisteredOverload>,
+}
 
 impl FunctionRegistry {
     pub(crate) fn from_system_functions(functions: &[SystemFunction]) -> Self {
@@ -290,7 +306,7 @@ impl FunctionRegistry {
         for function in functions {
             let body = FunctionBody::System(function.name);
             registry.register(function.name, function.signatures, body, |_| {});
-            for overload in registry.0.get_mut(function.name).into_iter().flatten() {
+            for overload in registry.functions.get_mut(function.name).into_iter().flatten() {
                 overload.is_strict = function.is_strict;
                 overload.is_extension = true;
             }
@@ -299,17 +315,14 @@ impl FunctionRegistry {
     }
 
     pub(crate) fn list(&self) -> impl Iterator<Item = (&str, &BuiltInFunction)> {
-        self.0.iter().flat_map(|(name, all)| all.iter().map(move |it| (name.as_str(), it)))
+        self.functions.iter().flat_map(|(name, all)| all.iter().map(move |it| (name.as_str(), it)))
     }
 
     pub(crate) fn find(&self, name: &str) -> Option<&[BuiltInFunction]> {
-        self.0.get(name).map(Vec::as_slice)
+        self.functions.get(name).map(Vec::as_slice)
     }
 
     /// Registers each signature under each name. `adjust` overrides the default properties.
-    ///
-    /// A name with `json*` is registered for `jsonb` and for `json`, with the types in its
-    /// signatures changed to match. A name such as `is_null` stands for the operator `is null`.
     fn register(
         &mut self,
         names: &str,
@@ -317,53 +330,15 @@ impl FunctionRegistry {
         body: FunctionBody,
         adjust: fn(&mut BuiltInFunction),
     ) {
-        for name in names
-            .split(' ')
-            .map(|name| name.replace('_', if name.starts_with("is_") { " " } else { "_" }))
-        {
-            let variants: &[_] =
-                if name.contains("json*") { &["jsonb", "json"] } else { &["jsonb"] };
-            for (variant, signature) in variants
-                .iter()
-                .flat_map(|it| signatures.split("; ").map(move |signature| (*it, signature)))
-            {
-                let (parameters, result) = signature.split_once("-> ").expect("a result type");
-                let mut function = BuiltInFunction {
-                    parameters: parameters
-                        .trim()
-                        .split(", ")
-                        .filter(|it| !it.is_empty())
-                        .map(parse_parameter)
-                        .collect(),
-                    result: parse_pattern(result.trim_start_matches("setof ")),
-                    body,
-                    is_variadic: parameters.contains("..."),
-                    returns_set: result.starts_with("setof "),
-                    is_strict: true,
-                    is_volatile: false,
-                    is_writing: false,
-                    is_extension: false,
-                    is_recent: false,
-                    needs_typed_argument: false,
-                    reads_arguments: true,
-                    // A named function costs more than an operator.
-                    units: if name.starts_with(char::is_alphabetic) { 6 } else { 1 },
-                    ascii_form: None,
-                    has_ascii_rules: false,
-                };
-                for pattern in function
-                    .parameters
-                    .iter_mut()
-                    .map(|it| &mut it.pattern)
-                    .chain([&mut function.result])
-                {
-                    if variant == "json" && matches!(pattern, TypePattern::Exact(SqlType::Jsonb)) {
-                        *pattern = TypePattern::Exact(SqlType::Json);
-                    }
-                }
+        for (name, written) in expand_registration(names, signatures) {
+            let mut is_extension = false;
+            for instance in written.list_instances() {
+                let mut function = BuiltInFunction::new(&name, &instance, body);
                 adjust(&mut function);
-                self.0.entry(name.replace("json*", variant)).or_default().push(function);
+                is_extension = function.is_extension;
+                self.functions.entry(name.clone()).or_default().push(function);
             }
+            self.registered.push(RegisteredOverload { name, written, is_extension });
         }
     }
 
@@ -427,6 +402,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
     let modules = [
         array_shapes::register,
         arrays::register,
+        bodiless::register,
         time::clock::register,
         text::binary_strings::register,
         text::collation_keys::register,

@@ -148,7 +148,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         let prefix_bits = common_bits.min(a.prefix_len().min(b.prefix_len()).into());
         build_value(a.addr(), prefix_bits.into(), Cidr)
     });
-    r.add("inet", "text -> inet", |_, a| Inet.parse(a[0].str()));
+    r.add("inet", "unprinted text -> inet", |_, a| Inet.parse(a[0].str()));
     // SQL has no network connection, and PostgreSQL returns null for a local one.
     r.add("inet_client_addr inet_server_addr", "-> inet", |_, _| Ok(Null));
     r.add("inet_client_port inet_server_port", "-> int4", |_, _| Ok(Null));

@@ -390,15 +390,21 @@ fn decrypt_text(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<
 
 pub(super) fn register(r: &mut FunctionRegistry) {
     for (name, signature) in [
-        ("pgp_sym_encrypt", "text, text, options: text = '' -> bytea"),
-        ("pgp_sym_encrypt_bytea", "bytea, text, options: text = '' -> bytea"),
+        ("pgp_sym_encrypt", "text, text, text as options: text = '' -> bytea"),
+        ("pgp_sym_encrypt_bytea", "bytea, text, text as options: text = '' -> bytea"),
     ] {
         r.register(name, signature, FunctionBody::Scalar(encrypt_message), |it| {
             (it.is_volatile, it.is_extension) = (true, true);
         });
     }
-    r.add_extension("pgp_sym_decrypt", "bytea, text, options: text = '' -> text", decrypt_text);
-    r.add_extension("pgp_sym_decrypt_bytea", "bytea, text, options: text = '' -> bytea", |c, a| {
-        Ok(SqlValue::Bytes(decrypt_message(c, a)?.1.into()))
-    });
+    r.add_extension(
+        "pgp_sym_decrypt",
+        "bytea, text, text as options: text = '' -> text",
+        decrypt_text,
+    );
+    r.add_extension(
+        "pgp_sym_decrypt_bytea",
+        "bytea, text, text as options: text = '' -> bytea",
+        |c, a| Ok(SqlValue::Bytes(decrypt_message(c, a)?.1.into())),
+    );
 }

@@ -81,7 +81,8 @@ fn measure_content(context: &mut CallContext<'_, '_>, value: &SqlValue) -> SqlRe
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
-    const SIGNATURES: &str = "jsonb -> int4; text -> int4; bytea -> int4";
+    const SIGNATURES: &str =
+        "any as jsonb -> int4; unprinted text -> int4; unprinted bytea -> int4";
     r.add("pg_column_size", SIGNATURES, |c, a| {
         Ok(SqlValue::Int((WORD_BYTES + measure_content(c, &a[0])?) as i64))
     });

@@ -7,23 +7,6 @@ use crate::value::range::{RangeBound, ValueRange};
 use crate::value::structured::{build_bits, build_point};
 use crate::value::{SqlType, SqlValue, StructuredType};
 
-/// One signature for each range type, in which `R` is the range and `E` its element.
-macro_rules! for_each_range {
-    (@part $range:literal $element:literal R) => { $range };
-    (@part $range:literal $element:literal E) => { $element };
-    (@part $range:literal $element:literal $text:literal) => { $text };
-    ($($part:tt)*) => {
-        concat!(
-            $(for_each_range!(@part "int4range" "int4" $part),)* "; ",
-            $(for_each_range!(@part "int8range" "int8" $part),)* "; ",
-            $(for_each_range!(@part "numrange" "numeric" $part),)* "; ",
-            $(for_each_range!(@part "daterange" "date" $part),)* "; ",
-            $(for_each_range!(@part "tsrange" "timestamp" $part),)* "; ",
-            $(for_each_range!(@part "tstzrange" "timestamptz" $part),)*
-        )
-    };
-}
-
 fn return_range(context: &mut CallContext<'_, '_>, range: ValueRange) -> SqlResult<SqlValue> {
     context.meter().spend(32)?;
     let SqlType::Structured(kind) = context.result else {
@@ -76,18 +59,18 @@ fn intersect_all(context: &mut CallContext<'_, '_>, ranges: &[SqlValue]) -> SqlR
 
 fn register_ranges(r: &mut FunctionRegistry) {
     for (name, signature) in [
-        ("int4range", "int4, int4, bounds: text = '[)' -> int4range"),
-        ("int8range", "int8, int8, bounds: text = '[)' -> int8range"),
-        ("numrange", "numeric, numeric, bounds: text = '[)' -> numrange"),
-        ("daterange", "date, date, bounds: text = '[)' -> daterange"),
-        ("tsrange", "timestamp, timestamp, bounds: text = '[)' -> tsrange"),
-        ("tstzrange", "timestamptz, timestamptz, bounds: text = '[)' -> tstzrange"),
+        ("int4range", "int4, int4, text as bounds: text = '[)' -> int4range"),
+        ("int8range", "int8, int8, text as bounds: text = '[)' -> int8range"),
+        ("numrange", "numeric, numeric, text as bounds: text = '[)' -> numrange"),
+        ("daterange", "date, date, text as bounds: text = '[)' -> daterange"),
+        ("tsrange", "timestamp, timestamp, text as bounds: text = '[)' -> tsrange"),
+        ("tstzrange", "timestamptz, timestamptz, text as bounds: text = '[)' -> tstzrange"),
     ] {
         r.add_non_strict(name, signature, construct_range);
     }
-    const PAIRS: &str = for_each_range!(R ", " R " -> bool");
-    const TESTS: &str = for_each_range!(R " -> bool");
-    const BOUNDS: &str = for_each_range!(R " -> " E);
+    const PAIRS: &str = "anyrange, anyrange -> bool";
+    const TESTS: &str = "anyrange -> bool";
+    const BOUNDS: &str = "anyrange -> T";
     r.add_typed("&&", PAIRS, |_, a| Ok(Bool(intersect(a).0.is_some())));
     r.add_typed("<<", PAIRS, |_, a| test_position(a, |left, right| left[1] < right[0]));
     r.add_typed(">>", PAIRS, |_, a| test_position(a, |left, right| left[0] > right[1]));
@@ -96,20 +79,20 @@ fn register_ranges(r: &mut FunctionRegistry) {
     r.add_typed("-|-", PAIRS, |_, a| {
         test_position(a, |a, b| a[1].is_adjacent_to(&b[0]) || b[1].is_adjacent_to(&a[0]))
     });
-    const COMBINED: &str = for_each_range!(R ", " R " -> " R);
+    const COMBINED: &str = "anyrange, anyrange -> anyrange";
     r.add_typed("*", COMBINED, |c, a| return_range(c, intersect(a)));
     r.add_typed("+", COMBINED, |c, a| combine_ranges(c, a, ValueRange::unite));
     r.add_typed("-", COMBINED, |c, a| combine_ranges(c, a, ValueRange::subtract));
     r.add("range_merge", COMBINED, |c, a| combine_ranges(c, a, |a, b| Ok(a.merge(b))));
     r.add_aggregate(
         "range_intersect_agg",
-        for_each_range!(R " -> " R),
+        "anyrange -> anyrange",
         AggregateKind::Collect(intersect_all),
     );
-    for signatures in [PAIRS, for_each_range!(R ", " E " -> bool")] {
+    for signatures in [PAIRS, "anyrange, T -> bool"] {
         r.add_typed("@>", signatures, |_, a| test_containment(&a[0], &a[1]));
     }
-    for signatures in [PAIRS, for_each_range!(E ", " R " -> bool")] {
+    for signatures in [PAIRS, "T, anyrange -> bool"] {
         r.add_typed("<@", signatures, |_, a| test_containment(&a[1], &a[0]));
     }
     r.add_typed("lower", BOUNDS, |_, a| {
@@ -133,7 +116,7 @@ fn list_parts(value: &SqlValue) -> &[SqlValue] {
 /// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(super) fn register(r: &mut FunctionRegistry) {
     register_ranges(r);
-    r.add("bpcharout", "bpchar -> text", |_, a| Ok(SqlValue::text(a[0].to_string())));
+    r.add("bpcharout", "unprinted bpchar -> text", |_, a| Ok(SqlValue::text(a[0].to_string())));
     r.add_typed("||", "varbit, varbit -> varbit", |_, a| {
         Ok(build_bits(format!("{}{}", a[0], a[1]), StructuredType::VaryingBits))
     });

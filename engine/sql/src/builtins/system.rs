@@ -43,10 +43,14 @@ pub(crate) fn find_print_function() -> Option<&'static BuiltInFunction> {
     INSTALLED.get()?.internal_functions.find(PRINT_FUNCTION)?.first()
 }
 
+pub(super) fn find_registry() -> Option<&'static FunctionRegistry> {
+    INSTALLED.get().map(|installed| &installed.functions)
+}
+
 pub(crate) fn find_overloads(name: &str) -> Option<&'static [BuiltInFunction]> {
-    INSTALLED.get()?.functions.find(name)
+    find_registry()?.find(name)
 }
 
 pub(crate) fn list_overloads() -> impl Iterator<Item = (&'static str, &'static BuiltInFunction)> {
-    INSTALLED.get().into_iter().flat_map(|installed| installed.functions.list())
+    find_registry().into_iter().flat_map(FunctionRegistry::list)
 }

@@ -25,7 +25,7 @@ pub(super) fn register(table: &mut FunctionTable) {
         let hint = "Call it on a connection, in a REPEATABLE READ, READ ONLY transaction.";
         Err(refuse("exporting the snapshot of this transaction", hint))
     };
-    table.add("pg_export_snapshot", "-> text", refuse_export).reads_definitions = false;
+    table.add("pg_export_snapshot", "unprinted -> text", refuse_export).reads_definitions = false;
     for (name, signature) in [
         ("pg_blocking_pids", "int4 -> int4[]"),
         ("pg_cancel_backend", "int4 -> bool"),

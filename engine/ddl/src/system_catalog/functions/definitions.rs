@@ -168,7 +168,7 @@ fn register_sources(table: &mut FunctionTable) {
     add("pg_get_statisticsobjdef_columns", BY_OID, |call| {
         print_statistics(call, print_statistics_targets)
     });
-    add("pg_get_statisticsobjdef", BY_OID, |call| {
+    add("pg_get_statisticsobjdef", "unprinted oid -> text", |call| {
         print_statistics(call, print_statistics_statement)
     });
     add("pg_get_function_sqlbody", BY_OID, |call| {
@@ -186,8 +186,8 @@ pub(super) fn register(table: &mut FunctionTable) {
     let mut add_comment = |name, signatures, body: FunctionBody| {
         table.add(name, signatures, body).source_column = Some(COMMENT_COLUMN);
     };
-    add_comment("obj_description", "oid -> text; oid, text -> text", find_comment);
-    add_comment("shobj_description", "oid, text -> text", find_comment);
+    add_comment("obj_description", "oid -> text; oid, name -> text", find_comment);
+    add_comment("shobj_description", "oid, name -> text", find_comment);
     add_comment("col_description", "oid, int4 -> text", |call| {
         let column = ObjectAddress::column(call.oid(0), call.integer(1).unwrap_or(0));
         Ok(call.catalog.comments().get(&column).into())
@@ -199,7 +199,11 @@ pub(super) fn register(table: &mut FunctionTable) {
         let routine = call.catalog.routines().get(call.oid(0));
         call.print(|printer| printer.print_result(routine?))
     });
-    table.add("pg_partition_ancestors", "regclass -> setof regclass", list_partition_ancestors);
+    table.add(
+        "pg_partition_ancestors",
+        "partitionid: regclass as regclass -> setof relid: regclass",
+        list_partition_ancestors,
+    );
     table.add("pg_relation_is_publishable", "regclass -> bool", |call| {
         let relation = call.catalog.relations().get(call.oid(0));
         Ok(relation.map(|it| it.kind.is_table() && !it.is_system).into())

@@ -32,6 +32,6 @@ fn list_keywords(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
 }
 
 pub(super) fn register(table: &mut FunctionTable) {
-    let result = "-> setof row word:text catcode:text barelabel:bool catdesc:text baredesc:text";
+    let result = "-> setof row word:text catcode:char barelabel:bool catdesc:text baredesc:text";
     table.add("pg_get_keywords", result, list_keywords).reads_definitions = false;
 }

@@ -15,14 +15,20 @@ use crate::system_catalog::objects::{
 use crate::system_catalog::quoting::quote_name;
 use crate::system_catalog::row_set::CatalogCell;
 
-/// The name of each type, the name of its lookup function, and their signature.
-const LOOKUPS: [(&str, &str, &str); 6] = [
-    ("regclass", "to_regclass", "text -> regclass"),
-    ("regtype", "to_regtype", "text -> regtype"),
-    ("regproc", "to_regproc", "text -> regproc"),
-    ("regprocedure", "to_regprocedure", "text -> regprocedure"),
-    ("regnamespace", "to_regnamespace", "text -> regnamespace"),
-    ("regrole", "to_regrole", "text -> regrole"),
+/// The cast function and the lookup function of each type, with their signatures.
+const LOOKUPS: [[(&str, &str); 2]; 6] = [
+    [("regclass", "text -> regclass"), ("to_regclass", "text -> regclass")],
+    [("regtype", "unprinted text -> regtype"), ("to_regtype", "text -> regtype")],
+    [("regproc", "unprinted text -> regproc"), ("to_regproc", "text -> regproc")],
+    [
+        ("regprocedure", "unprinted text -> regprocedure"),
+        ("to_regprocedure", "text -> regprocedure"),
+    ],
+    [
+        ("regnamespace", "unprinted text -> regnamespace"),
+        ("to_regnamespace", "text -> regnamespace"),
+    ],
+    [("regrole", "unprinted text -> regrole"), ("to_regrole", "text -> regrole")],
 ];
 
 pub(super) fn report_missing(class: ObjectClass, written: &str) -> SqlError {
@@ -194,20 +200,20 @@ fn format_type(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
 }
 
 pub(super) fn register(table: &mut FunctionTable) {
-    for (cast, lookup, signature) in LOOKUPS {
-        table.add(cast, signature, cast_to_name);
-        table.add(lookup, signature, find_by_name);
+    for [(cast, cast_signature), (lookup, lookup_signature)] in LOOKUPS {
+        table.add(cast, cast_signature, cast_to_name);
+        table.add(lookup, lookup_signature, find_by_name);
     }
     table.add(RELATION_OID_FUNCTION, "text, text -> oid", |call| {
         Ok(call.catalog.relations().find(call.text(0), call.text(1)).map(|it| it.oid).into())
     });
     table.add("format_type", "oid, int4 -> text", format_type).declaration.is_strict = false;
-    table.add("oidvectortypes", "oid[] -> text", |call| {
+    table.add("oidvectortypes", "unprinted oid[] -> text", |call| {
         let oids = call.items(0).iter().filter_map(SqlValue::as_oid);
         let names: Vec<_> = oids.map(|oid| call.catalog.print_type(oid, call.path)).collect();
         Ok(names.join(", ").into())
     });
-    table.add("pg_get_userbyid", "oid -> text", |call| {
+    table.add("pg_get_userbyid", "oid -> name", |call| {
         let name = call.catalog.find_role_name(call.oid(0)).map(str::to_owned);
         Ok(name.unwrap_or_else(|| format!("unknown (OID={})", call.oid(0))).into())
     });

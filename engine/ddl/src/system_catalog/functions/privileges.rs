@@ -20,16 +20,19 @@ use crate::system_catalog::objects::{Grant, OWNER, PRIVILEGE_LETTERS, is_superus
 use crate::system_catalog::row_set::CatalogCell;
 
 /// The overloads of `([role,] object, privileges)`. Roles and objects are names or OIDs.
-const OBJECT_SIGNATURES: &str = "text, text -> bool; oid, text -> bool; text, text, text -> bool; \
-    text, oid, text -> bool; oid, text, text -> bool; oid, oid, text -> bool";
+const OBJECT_SIGNATURES: &str = "text, text -> bool; oid, text -> bool; name, text, text -> bool; \
+    name, oid, text -> bool; oid, text, text -> bool; oid, oid, text -> bool";
+/// The overloads of `([member,] role, privileges)`.
+const ROLE_SIGNATURES: &str = "name, text -> bool; oid, text -> bool; name, name, text -> bool; \
+    name, oid, text -> bool; oid, name, text -> bool; oid, oid, text -> bool";
 /// The overloads of `([role,] table, column, privileges)`. A column is a name or a number.
 const COLUMN_SIGNATURES: &str = "text, text, text -> bool; text, int2, text -> bool; \
-    oid, text, text -> bool; oid, int2, text -> bool; text, text, text, text -> bool; \
-    text, text, int2, text -> bool; text, oid, text, text -> bool; text, oid, int2, text -> bool; \
+    oid, text, text -> bool; oid, int2, text -> bool; name, text, text, text -> bool; \
+    name, text, int2, text -> bool; name, oid, text, text -> bool; name, oid, int2, text -> bool; \
     oid, text, text, text -> bool; oid, text, int2, text -> bool; \
     oid, oid, text, text -> bool; oid, oid, int2, text -> bool";
 const ACLEXPLODE_SIGNATURE: &str =
-    "text[] -> setof row grantor:oid grantee:oid privilege_type:text is_grantable:bool";
+    "unprinted text[] -> setof row grantor:oid grantee:oid privilege_type:text is_grantable:bool";
 
 const SEQUENCE_PRIVILEGES: &[&str] = &["select", "update", "usage"];
 const FUNCTION_PRIVILEGES: &[&str] = &["execute"];
@@ -287,7 +290,7 @@ pub(super) fn register(table: &mut FunctionTable) {
     table.add("has_function_privilege", OBJECT_SIGNATURES, test_function);
     table.add("has_schema_privilege", OBJECT_SIGNATURES, test_schema);
     table.add("has_database_privilege", OBJECT_SIGNATURES, test_database);
-    table.add("pg_has_role", OBJECT_SIGNATURES, test_membership);
+    table.add("pg_has_role", ROLE_SIGNATURES, test_membership);
     table.add("aclexplode", ACLEXPLODE_SIGNATURE, explode_acl);
-    table.add("acldefault", "text, oid -> text[]", build_default_acl);
+    table.add("acldefault", "unprinted text, oid -> text[]", build_default_acl);
 }

@@ -47,20 +47,20 @@ pub(super) fn register(table: &mut FunctionTable) {
         table.add(name, signatures, body).reads_definitions = false;
     };
     add("version", "-> text", |_| Ok(format!("PostgreSQL {SERVER_VERSION} (AeroDB)").into()));
-    add("current_schemas", "bool -> text[]", list_current_schemas);
+    add("current_schemas", "bool -> name[]", list_current_schemas);
     add("pg_is_in_recovery", "-> bool", |_| Ok(false.into()));
     add("pg_my_temp_schema", "-> oid", |call| {
         let oid = call.catalog.schemas().get(LISTED_TEMPORARY_SCHEMA).copied();
         Ok(SqlValue::oid(oid.unwrap_or(0)).into())
     });
     add("pg_is_other_temp_schema", "oid -> bool", |_| Ok(false.into()));
-    add("pg_encoding_to_char", "int4 -> text", |call| match call.integer(0) {
+    add("pg_encoding_to_char", "int4 -> name", |call| match call.integer(0) {
         Some(UTF8_ENCODING) => Ok("UTF8".into()),
         _ => Err(refuse("an encoding other than UTF8", "Pass pg_database.encoding.")),
     });
     add(
         "pg_options_to_table",
-        "text[] -> setof row option_name:text option_value:text",
+        "options_array: text[] as text[] -> setof row option_name:text option_value:text",
         split_options,
     );
     add(

@@ -101,26 +101,34 @@ fn measure_database(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
 }
 
 pub(super) fn register(table: &mut FunctionTable) {
-    let extensions = "-> setof row name:text default_version:text comment:text";
+    let extensions = "-> setof row name:name default_version:text comment:text";
     table.add("pg_available_extensions", extensions, list_available_extensions);
     table.add("pg_table_size", "regclass -> int8", |call| report_size(call, measure_relation));
-    table.add("pg_indexes_size", "regclass -> int8", |call| report_size(call, measure_indexes));
-    table.add("pg_relation_size", "regclass -> int8; regclass, text -> int8", |call| {
-        report_size(call, measure_fork)
+    table.add("pg_indexes_size", "unprinted regclass -> int8", |call| {
+        report_size(call, measure_indexes)
     });
-    table.add("pg_total_relation_size", "regclass -> int8", |call| {
+    table.add(
+        "pg_relation_size",
+        "unprinted regclass -> int8; unprinted regclass, text -> int8",
+        |call| report_size(call, measure_fork),
+    );
+    table.add("pg_total_relation_size", "unprinted regclass -> int8", |call| {
         report_size(call, |call, it| Ok(measure_relation(call, it)? + measure_indexes(call, it)?))
     });
-    table.add("pg_database_size", "text -> int8; oid -> int8", measure_database);
+    table.add(
+        "pg_database_size",
+        "unprinted text -> int8; unprinted oid -> int8",
+        measure_database,
+    );
     // The only tablespace is the default one, for which PostgreSQL reports no path.
-    table.add("pg_tablespace_location", "oid -> text", |_| Ok("".into()));
+    table.add("pg_tablespace_location", "unprinted oid -> text", |_| Ok("".into()));
     // Monitoring exporters call these for each row of `pg_stat_replication`. That view is empty, so
     // the functions only have to exist, and fail if they are called.
     for (name, signature) in [
-        ("pg_current_wal_lsn", "-> text"),
-        ("pg_last_wal_receive_lsn", "-> text"),
-        ("pg_lsn", "text -> text"),
-        ("pg_wal_lsn_diff", "text, text -> numeric"),
+        ("pg_current_wal_lsn", "unprinted -> text"),
+        ("pg_last_wal_receive_lsn", "unprinted -> text"),
+        ("pg_lsn", "unprinted text -> text"),
+        ("pg_wal_lsn_diff", "unprinted text, text -> numeric"),
     ] {
         table.add(name, signature, |_| Err(refuse("a WAL location", "Read the node's metrics.")));
     }

@@ -13,21 +13,6 @@ use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::tree::{COLLATE_OPERATOR, SyntaxExpr, TypeSyntax};
 use crate::value::{BaseType, DeclaredType, SqlType, SqlValue, StringType, TextOrder};
 
-/// The built-in functions that return `name`, or an array of it.
-const NAME_FUNCTIONS: [&str; 11] = [
-    "current_catalog",
-    "current_database",
-    "current_schema",
-    "current_schemas",
-    "current_user",
-    "getdatabaseencoding",
-    "pg_client_encoding",
-    "pg_encoding_to_char",
-    "pg_get_userbyid",
-    "session_user",
-    "user",
-];
-
 /// Returns the common declared type of `inputs`. A domain is kept only if all inputs have it, and
 /// the first typed input decides the string type.
 pub(in crate::bind) fn unify_inputs(inputs: &[(&SqlType, DeclaredType)]) -> DeclaredType {
@@ -204,7 +189,9 @@ impl QueryBinder<'_> {
     /// Gives a call of the function `name` the declared type of its result.
     pub(in crate::bind) fn declare_result(&self, name: &str, call: BoundExpr) -> BoundExpr {
         let declared = match &call.kind {
-            ExprKind::BuiltIn(_) if NAME_FUNCTIONS.contains(&name) => StringType::Name.into(),
+            ExprKind::BuiltIn(function) if let Some(string_type) = function.result_string_type => {
+                string_type.into()
+            }
             ExprKind::BuiltIn(_) if name == "pg_current_xact_id" => {
                 BaseType::FullTransactionId.into()
             }

@@ -452,11 +452,8 @@ impl QueryBinder<'_> {
                 ExprKind::BuiltIn(function) if function.combines_rows() => {
                     bail!(sqlstate::GROUPING_ERROR, "aggregate functions are not allowed in FROM")
                 }
-                ExprKind::BuiltIn(_) if call.name.name.contains("_array_elements") => {
-                    "value".to_owned()
-                }
-                ExprKind::BuiltIn(_) if call.name.name == "pg_partition_ancestors" => {
-                    "relid".to_owned()
+                ExprKind::BuiltIn(function) if !function.result_name.is_empty() => {
+                    function.result_name.to_owned()
                 }
                 ExprKind::Call(function, _)
                     if let [only] = function.0.outputs[..]

@@ -78,15 +78,22 @@ pub(in crate::builtins) fn register(registry: &mut FunctionRegistry) {
     use AggregateKind::Summarize;
     registry.add_aggregate(
         "percentile_cont",
-        "float8, float8 -> float8; interval, float8 -> interval; \
-         float8, float8[] -> float8[]; interval, float8[] -> interval[]",
+        "unprinted float8, float8 -> float8; unprinted interval, float8 -> interval; \
+         unprinted float8, float8[] -> float8[]; unprinted interval, float8[] -> interval[]",
         Summarize(|c, pairs| map_fractions(c, pairs, &pairs.get(1)?, interpolate_percentile)),
     );
     registry.add_aggregate(
         "percentile_disc",
-        "T, float8 -> T; T, float8[] -> T[]",
+        "unprinted T, float8 -> T; unprinted T, float8[] -> T[]",
         Summarize(|c, pairs| map_fractions(c, pairs, &pairs.get(1)?, pick_percentile)),
     );
+    // PostgreSQL lists the fraction first.
+    registry.add_without_body(
+        "percentile_cont",
+        "float8, float8 -> float8; float8, interval -> interval; \
+         float8[], float8 -> float8[]; float8[], interval -> interval[]",
+    );
+    registry.add_without_body("percentile_disc", "float8, T -> T; float8[], T -> T[]");
     registry.add_aggregate("mode", "T -> T", Summarize(|_, values| find_mode(values)));
     registry.register("ntile", "int4 -> int4", FunctionBody::Window(WindowKind::Tile), |_| {});
     registry.register("nth_value", "T, int4 -> T", FunctionBody::Window(WindowKind::Nth), |_| {});

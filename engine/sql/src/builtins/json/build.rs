@@ -249,17 +249,19 @@ fn build_object_from_arrays(
 
 /// Registers the functions. A name with `json*` stands for both its `json` and `jsonb` variants.
 pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
-    r.add("to_jsonb", "any -> jsonb", |c, a| c.convert_to_json(&a[0]).map(Json));
-    r.add("to_json", "any -> json", convert_value);
-    r.add_recent("json_scalar", "any -> json", convert_value);
-    r.add("row_to_json", "record, pretty: bool = false -> json", convert_value);
-    r.add("array_to_json", "T[], pretty: bool = false -> json", convert_value);
+    r.add("to_jsonb", "T as any -> jsonb", |c, a| c.convert_to_json(&a[0]).map(Json));
+    r.add("to_json", "T as any -> json", convert_value);
+    r.add_recent("json_scalar", "unprinted any -> json", convert_value);
+    r.add("row_to_json", "record, bool as pretty: bool = false -> json", convert_value);
+    r.add("array_to_json", "T[], bool as pretty: bool = false -> json", convert_value);
     r.add("json*_object", "text[] -> jsonb; text[], text[] -> jsonb", build_object_from_arrays);
     r.add_non_strict("json*_build_array", "any... -> jsonb", |c, a| build_array(c, a, FUNCTION));
     r.add_non_strict("json*_build_object", "any... -> jsonb", |c, a| build_object(c, a, FUNCTION));
-    r.add_collector("json*_agg", "any -> jsonb", |c, a| build_array(c, a, AGGREGATE));
-    r.add_collector("json*_agg_strict", "any -> jsonb", |c, a| build_array(c, a, STRICT_AGGREGATE));
-    let pair = "any, any -> jsonb";
+    r.add_collector("json*_agg", "T as any -> jsonb", |c, a| build_array(c, a, AGGREGATE));
+    r.add_collector("json*_agg_strict", "T as any -> jsonb", |c, a| {
+        build_array(c, a, STRICT_AGGREGATE)
+    });
+    let pair = "key: any as any, value: any as any -> jsonb";
     r.add_collector("json*_object_agg", pair, |c, a| build_object(c, a, AGGREGATE));
     r.add_collector("json*_object_agg_strict", pair, |c, a| build_object(c, a, STRICT_AGGREGATE));
     r.add_collector("json*_object_agg_unique", pair, |c, a| {

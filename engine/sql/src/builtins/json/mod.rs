@@ -253,9 +253,14 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         }))
     });
     r.add("- jsonb_delete", "jsonb, text -> jsonb", |_, a| delete_keys(a[0].json(), &a[1..]));
-    r.add("- jsonb_delete", "jsonb, text[] -> jsonb", |c, a| {
-        charge_pairs(c, a).and_then(|()| delete_keys(a[0].json(), a[1].items()))
-    });
+    for (name, signature) in [
+        ("-", "jsonb, text[] -> jsonb"),
+        ("jsonb_delete", "from_json: jsonb as jsonb, path_elems: text... as text[] -> jsonb"),
+    ] {
+        r.add(name, signature, |c, a| {
+            charge_pairs(c, a).and_then(|()| delete_keys(a[0].json(), a[1].items()))
+        });
+    }
     r.add("- jsonb_delete", "jsonb, int4 -> jsonb", |_, a| {
         a[0].require_json_type("array")
             .and_then(|()| edit(&a[0], &[SqlValue::text(a[1].to_string())], PathEdit::Delete))
@@ -263,12 +268,26 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("#- jsonb_delete_path", "jsonb, text[] -> jsonb", |_, a| {
         edit(&a[0], a[1].items(), PathEdit::Delete)
     });
-    r.add("jsonb_set", "jsonb, text[], jsonb, create_if_missing: bool = true -> jsonb", |_, a| {
-        edit(&a[0], a[1].items(), PathEdit::Set { value: a[2].json(), creates: a[3].is_true() })
-    });
-    r.add("jsonb_insert", "jsonb, text[], jsonb, insert_after: bool = false -> jsonb", |_, a| {
-        edit(&a[0], a[1].items(), PathEdit::Insert { value: a[2].json(), is_after: a[3].is_true() })
-    });
+    r.add(
+        "jsonb_set",
+        "jsonb_in: jsonb as jsonb, path: text[] as text[], replacement: jsonb as jsonb, \
+         create_if_missing: bool = true -> jsonb",
+        |_, a| {
+            edit(&a[0], a[1].items(), PathEdit::Set { value: a[2].json(), creates: a[3].is_true() })
+        },
+    );
+    r.add(
+        "jsonb_insert",
+        "jsonb_in: jsonb as jsonb, path: text[] as text[], replacement: jsonb as jsonb, \
+         insert_after: bool = false -> jsonb",
+        |_, a| {
+            edit(
+                &a[0],
+                a[1].items(),
+                PathEdit::Insert { value: a[2].json(), is_after: a[3].is_true() },
+            )
+        },
+    );
     r.add_non_strict(
         "jsonb_set_lax",
         "jsonb_in: jsonb, path: text[], replacement: jsonb, create_if_missing: bool = true, \

@@ -235,8 +235,14 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
     }
     for (name, signatures) in [
         ("[]", "jsonb, text -> jsonb; jsonb, int4 -> jsonb"),
-        ("json*_extract_path", "jsonb, text... -> jsonb"),
-        ("json*_extract_path_text", "jsonb, text... -> text"),
+        (
+            "json*_extract_path",
+            "from_json: jsonb as jsonb, path_elems: text... as text... -> jsonb",
+        ),
+        (
+            "json*_extract_path_text",
+            "from_json: jsonb as jsonb, path_elems: text... as text... -> text",
+        ),
     ] {
         r.add_accessor(name, signatures, |c, a| extract_path(c, &a[0], &a[1..]));
     }
@@ -256,15 +262,19 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
         a[0].require_json_type("array")?;
         Ok(Int(a[0].count_json_entries() as i64))
     });
-    r.add("json*_array_elements", "jsonb -> setof jsonb", list_elements);
-    r.add("json*_array_elements_text", "jsonb -> setof text", list_elements);
+    r.add("json*_array_elements", "from_json: jsonb as jsonb -> setof value: jsonb", list_elements);
+    r.add(
+        "json*_array_elements_text",
+        "from_json: jsonb as jsonb -> setof value: text",
+        list_elements,
+    );
     r.add("json*_object_keys", "jsonb -> setof text", |c, a| {
         a[0].require_json_type("object")?;
         c.collect(a[0].list_json_entries()?.into_iter().map(|(key, _)| Ok(SqlValue::text(key))))
     });
-    r.add("json_each", "json -> setof entry json", list_members);
-    r.add("jsonb_each", "jsonb -> setof entry jsonb", list_members);
-    r.add("json*_each_text", "jsonb -> setof entry text", list_members);
+    r.add("json_each", "from_json: json as json -> setof entry json", list_members);
+    r.add("jsonb_each", "from_json: jsonb as jsonb -> setof entry jsonb", list_members);
+    r.add("json*_each_text", "from_json: jsonb as jsonb -> setof entry text", list_members);
     r.add("json*_to_record", "jsonb -> record", |c, a| populate_record(c, c.result, &Null, &a[0]));
     r.add("json*_to_recordset", "jsonb -> setof record", |c, a| populate_records(c, &Null, &a[0]));
     r.add_non_strict("json*_populate_record", "T, jsonb -> T", |c, a| {

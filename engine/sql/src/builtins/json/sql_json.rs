@@ -242,7 +242,7 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
     // Do not charge for the whole document on each call. `JSON_TABLE` passes a parent's item again
     // for every nested row, and each column reads only a part of it.
     for name in ["pg_catalog.json_value", "pg_catalog.json_query", "pg_catalog.json_exists"] {
-        r.0.get_mut(name).into_iter().flatten().for_each(|it| it.reads_arguments = false);
+        r.functions.get_mut(name).into_iter().flatten().for_each(|it| it.reads_arguments = false);
     }
     r.add(
         "pg_catalog.json_table",

@@ -124,7 +124,7 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
         "numeric, numeric, numeric, int4 -> int4; float8, float8, float8, int4 -> int4",
         |_, a| find_bucket(a),
     );
-    r.add("width_bucket", "T, T[] -> int4", |c, a| {
+    r.add("width_bucket", "anycompatible, anycompatiblearray -> int4", |c, a| {
         if a[1].is_multidimensional() {
             bail!(sqlstate::ARRAY_SUBSCRIPT_ERROR, "thresholds must be one-dimensional array");
         }

@@ -196,12 +196,21 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
          float8 -> float8; interval -> interval",
         AggregateKind::Average,
     );
-    r.add_aggregate("min", "T -> T", AggregateKind::Extreme(Ordering::Less));
-    r.add_aggregate("max", "T -> T", AggregateKind::Extreme(Ordering::Greater));
+    r.add_aggregate("min", "unprinted T -> T", AggregateKind::Extreme(Ordering::Less));
+    r.add_aggregate("max", "unprinted T -> T", AggregateKind::Extreme(Ordering::Greater));
+    r.add_without_body(
+        "min max",
+        "T[] -> T[]; anyenum -> anyenum; record -> record; bpchar -> bpchar; bytea -> bytea; \
+         citext -> citext; text -> text; int2 -> int2; int4 -> int4; int8 -> int8; oid -> oid; \
+         numeric -> numeric; float4 -> float4; float8 -> float8; inet -> inet; date -> date; \
+         interval -> interval; time -> time; timetz -> timetz; timestamp -> timestamp; \
+         timestamptz -> timestamptz",
+    );
     r.add_aggregate("bool_and every", "bool -> bool", AggregateKind::Extreme(Ordering::Less));
     r.add_aggregate("bool_or", "bool -> bool", AggregateKind::Extreme(Ordering::Greater));
 
-    const SHIFTED: &str = "T -> T; T, int4 -> T; T, int4, T -> T";
+    const SHIFTED: &str =
+        "T -> T; T, int4 -> T; anycompatible, int4, anycompatible -> anycompatible";
     for (name, signatures, kind) in [
         ("row_number", "-> int8", WindowKind::RowNumber),
         ("rank", "-> int8", WindowKind::Rank),

@@ -91,7 +91,8 @@ fn draw_uuid(context: &mut CallContext<'_, '_>, _: &[SqlValue]) -> SqlResult<Sql
 
 pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
     r.add_volatile("random", "-> float8", |c, _| Ok(Float(draw_fraction(c))));
-    r.add_volatile("gen_random_uuid uuid_generate_v4", "-> uuid", draw_uuid);
+    r.add_volatile("gen_random_uuid", "-> uuid", draw_uuid);
+    r.add_volatile("uuid_generate_v4", "extension -> uuid", draw_uuid);
     r.add_volatile("setseed", "float8 -> void", |c, a| {
         if !(-1.0..=1.0).contains(&a[0].float()) {
             bail!(sqlstate::INVALID_PARAMETER_VALUE, "the seed must be from -1 to 1");

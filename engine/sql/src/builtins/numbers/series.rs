@@ -64,9 +64,9 @@ fn iterate_series(
 pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
     r.add(
         "generate_series",
-        "int4, int4, step: int4 = 1 -> setof int4; \
-         int8, int8, step: int8 = 1 -> setof int8; \
-         numeric, numeric, step: numeric = 1 -> setof numeric; \
+        "int4, int4, int4 as step: int4 = 1 -> setof int4; \
+         int8, int8, int8 as step: int8 = 1 -> setof int8; \
+         numeric, numeric, numeric as step: numeric = 1 -> setof numeric; \
          timestamp, timestamp, interval -> setof timestamp; \
          timestamptz, timestamptz, interval -> setof timestamptz; \
          timestamptz, timestamptz, interval, text -> setof timestamptz",

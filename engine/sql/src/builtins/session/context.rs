@@ -46,10 +46,15 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.declare("auth.role", "-> text", Context(ContextFunction::ClaimedRole));
     r.declare("auth.email", "-> text", Context(ContextFunction::Email));
     r.declare("auth.jwt", "-> jsonb", Context(ContextFunction::Claims));
-    r.declare("current_user user", "-> text", Context(ContextFunction::CurrentUser));
-    r.declare("session_user", "-> text", Context(ContextFunction::SessionUser));
-    r.add("current_database current_catalog", "-> text", |_, _| Ok(SqlValue::text("postgres")));
-    r.declare("current_schema", "-> text", Context(ContextFunction::CurrentSchema));
+    r.declare("current_user", "-> name", Context(ContextFunction::CurrentUser));
+    r.declare("user", "unprinted -> name", Context(ContextFunction::CurrentUser));
+    r.declare("session_user", "-> name", Context(ContextFunction::SessionUser));
+    for (name, signature) in
+        [("current_database", "-> name"), ("current_catalog", "unprinted -> name")]
+    {
+        r.add(name, signature, |_, _| Ok(SqlValue::text("postgres")));
+    }
+    r.declare("current_schema", "-> name", Context(ContextFunction::CurrentSchema));
     // A cast to a constrained domain calls this with `(value, schema, domain name)`.
     r.declare_non_strict(
         "aerodb_guards.check_domain",
@@ -67,7 +72,11 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add_volatile("aerodb_guards.refuse", "text -> bool", |_, a| {
         Err(error!(sqlstate::FEATURE_NOT_SUPPORTED, "{} is not supported", a[0].str()))
     });
-    r.declare_volatile("gen_random_bytes", "int4 -> bytea", Context(ContextFunction::RandomBytes));
+    r.declare_volatile(
+        "gen_random_bytes",
+        "extension int4 -> bytea",
+        Context(ContextFunction::RandomBytes),
+    );
     r.declare_volatile(
         "pg_get_serial_sequence",
         "text, text -> text",

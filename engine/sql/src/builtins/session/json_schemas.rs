@@ -11,12 +11,12 @@ pub(crate) enum JsonSchemaFunction {
 pub(super) fn register(r: &mut FunctionRegistry) {
     r.declare_extension(
         "json_matches_schema",
-        "schema: json, instance: json -> bool",
+        "unprinted schema: json, instance: json -> bool",
         JsonSchema(JsonSchemaFunction::Matches),
     );
     r.declare_extension(
         "jsonb_matches_schema",
-        "schema: json, instance: jsonb -> bool",
+        "unprinted schema: json, instance: jsonb -> bool",
         JsonSchema(JsonSchemaFunction::Matches),
     );
 }

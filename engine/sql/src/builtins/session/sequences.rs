@@ -34,7 +34,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         "text, text -> row last_value:int8 log_cnt:int8 is_called:bool",
         Sequence(SequenceFunction::ReadRow),
     );
-    r.declare_volatile("currval", "text -> int8", Sequence(SequenceFunction::Current));
+    r.declare_volatile("currval", "regclass as text -> int8", Sequence(SequenceFunction::Current));
     r.declare_volatile("lastval", "-> int8", Sequence(SequenceFunction::Last));
     let mut add_writing = |name, signature, body: SessionFunction| {
         r.register(name, signature, FunctionBody::Session(body), |it| {
@@ -42,10 +42,10 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             it.is_writing = true;
         })
     };
-    add_writing("nextval", "text -> int8", Sequence(SequenceFunction::Next));
+    add_writing("nextval", "regclass as text -> int8", Sequence(SequenceFunction::Next));
     add_writing(
         "setval",
-        "text, int8, is_called: bool = true -> int8",
+        "regclass as text, int8, bool as is_called: bool = true -> int8",
         Sequence(SequenceFunction::Set),
     );
 }

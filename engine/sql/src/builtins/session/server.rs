@@ -17,7 +17,8 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         "text, text -> bool",
         Server(ServerFunction::IsValidInput),
     );
-    r.declare("txid_current pg_current_xact_id", "-> int8", Server(ServerFunction::TransactionId));
+    r.declare("txid_current", "-> int8", Server(ServerFunction::TransactionId));
+    r.declare("pg_current_xact_id", "unprinted -> int8", Server(ServerFunction::TransactionId));
 
     // A request without a PostgreSQL connection gets an ID derived from its start time.
     r.declare("pg_backend_pid", "-> int4", Server(ServerFunction::ProcessId));

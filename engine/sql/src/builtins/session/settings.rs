@@ -26,7 +26,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     );
     r.declare(
         "current_setting",
-        "text, missing_ok: bool = false -> text",
+        "text, bool as missing_ok: bool = false -> text",
         Setting(SettingFunction::Read),
     );
     r.register(

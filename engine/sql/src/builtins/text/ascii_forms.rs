@@ -11,7 +11,7 @@ const NAMES: [&str; 11] =
 
 impl FunctionRegistry {
     pub(in crate::builtins) fn add_ascii_forms(&mut self) {
-        for (name, overloads) in &mut self.0 {
+        for (name, overloads) in &mut self.functions {
             if !NAMES.contains(&name.as_str()) && !name.starts_with("regexp_") {
                 continue;
             }

@@ -103,5 +103,9 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
         Ok(Int(checksum.sum().into()))
     });
     r.add("crc32c", "bytea -> int8", |_, a| Ok(Int(crc32c::crc32c(a[0].bytes()).into())));
-    r.add_aggregate("string_agg", PAIR, AggregateKind::Collect(join_rows));
+    r.add_aggregate(
+        "string_agg",
+        "value: bytea as bytea, delimiter: bytea as bytea -> bytea",
+        AggregateKind::Collect(join_rows),
+    );
 }

@@ -115,7 +115,7 @@ fn count_edits(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<S
 pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
     const THRESHOLD: (&str, &str) = ("pg_trgm.similarity_threshold", "0.3");
     const WORD_THRESHOLD: (&str, &str) = ("pg_trgm.word_similarity_threshold", "0.6");
-    r.add_extension("unaccent", "text -> text; text, text -> text", |c, a| {
+    r.add_extension("unaccent", "text -> text; regdictionary, text -> text", |c, a| {
         if a.len() == 2 && a[0].str().replace('"', "").rsplit('.').next() != Some("unaccent") {
             bail!(sqlstate::UNDEFINED_OBJECT, "text search dictionary \"{}\" does not exist", a[0]);
         }
@@ -128,16 +128,18 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
     r.add_extension("word_similarity", "text, text -> float4", |c, a| {
         compute_word_similarity(c, &a[0], &a[1]).map(Real)
     });
-    r.add_typed("<->", "text, text -> float4", |c, a| Ok(Real(1.0 - compute_similarity(c, a)?)));
-    r.add_typed("%", "text, text -> bool", |c, a| {
+    r.add_typed("<->", "extension text, text -> float4", |c, a| {
+        Ok(Real(1.0 - compute_similarity(c, a)?))
+    });
+    r.add_typed("%", "extension text, text -> bool", |c, a| {
         let similarity = compute_similarity(c, a)?;
         reaches_threshold(c, similarity, THRESHOLD)
     });
-    r.add_typed("<%", "text, text -> bool", |c, a| {
+    r.add_typed("<%", "extension text, text -> bool", |c, a| {
         let similarity = compute_word_similarity(c, &a[0], &a[1])?;
         reaches_threshold(c, similarity, WORD_THRESHOLD)
     });
-    r.add_typed("%>", "text, text -> bool", |c, a| {
+    r.add_typed("%>", "extension text, text -> bool", |c, a| {
         let similarity = compute_word_similarity(c, &a[1], &a[0])?;
         reaches_threshold(c, similarity, WORD_THRESHOLD)
     });

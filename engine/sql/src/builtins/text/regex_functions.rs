@@ -227,7 +227,7 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
     });
     r.add(
         "regexp_count",
-        "string: text, pattern: text, start: int4 = 1, flags: text = '' -> int4",
+        "overloaded string: text, pattern: text, start: int4 = 1, flags: text = '' -> int4",
         |c, a| {
             let mut call = RegexCall::new(a, a[3].str());
             call.skipped_chars = read_parameter("start", &a[2], 1)? - 1;
@@ -237,20 +237,20 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
     );
     r.add(
         "regexp_instr",
-        "string: text, pattern: text, start: int4 = 1, N: int4 = 1, endoption: int4 = 0, \
-         flags: text = '', subexpr: int4 = 0 -> int4",
+        "overloaded string: text, pattern: text, start: int4 = 1, N: int4 = 1, \
+         endoption: int4 = 0, flags: text = '', subexpr: int4 = 0 -> int4",
         locate_occurrence,
     );
     r.add(
         "regexp_substr",
-        "string: text, pattern: text, start: int4 = 1, N: int4 = 1, flags: text = '', \
+        "overloaded string: text, pattern: text, start: int4 = 1, N: int4 = 1, flags: text = '', \
          subexpr: int4 = 0 -> text",
         |c, a| Ok(extract(a[0].str(), find_occurrence(c, a)?)),
     );
     r.add(
         "regexp_replace",
         "string: text, pattern: text, replacement: text, flags: text = '' -> text; \
-         string: text, pattern: text, replacement: text, start: int4, N: int4 = 1, \
+         overloaded string: text, pattern: text, replacement: text, start: int4, N: int4 = 1, \
          flags: text = '' -> text",
         replace_matches,
     );
@@ -277,7 +277,7 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
         "string: text, pattern: text, flags: text = '' -> setof text",
         split_at_matches,
     );
-    r.add("similar_to_escape", "text, escape: text = '\\' -> text", translate_similar);
+    r.add("similar_to_escape", "text, text as escape: text = '\\' -> text", translate_similar);
     r.add("substring", "text, text -> text", extract_first_group);
     r.add("substring", "text, text, text -> text", |c, a| {
         let pattern = translate_similar(c, &a[1..])?;

@@ -378,8 +378,8 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
     r.add("aerodb_guards.byte_code", "text -> int4", |_, a| {
         Ok(Int(crate::value::declared::read_char_byte(a[0].str()).cast_signed().into()))
     });
-    const TRIMMED: &str = "text, characters: text = ' ' -> text";
-    const PADDED: &str = "text, int4, fill: text = ' ' -> text";
+    const TRIMMED: &str = "text, text as characters: text = ' ' -> text";
+    const PADDED: &str = "text, int4, text as fill: text = ' ' -> text";
     r.add("||", "text, text -> text", |_, a| text([a[0].str(), a[1].str()].concat()));
     r.add("||", "bytea, bytea -> bytea", |_, a| {
         Ok(Bytes([a[0].bytes(), a[1].bytes()].concat().into()))
@@ -491,7 +491,7 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
         c.meter().spend(KEYWORD_UNITS)?;
         text(quote_ident(a[0].str()))
     });
-    r.add_non_strict("quote_nullable", "any -> text", |c, a| {
+    r.add_non_strict("quote_nullable", "T as any -> text", |c, a| {
         if a[0].is_null() { text("NULL") } else { quote_value(c, a) }
     });
     r.add("bit_length", "text -> int4; bytea -> int4", |_, a| {
@@ -520,7 +520,7 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
     });
     r.add_non_strict("format", "text, any... -> text", format_template);
     r.add("quote_literal", "text -> text", quote_value);
-    r.add_typed("quote_literal", "any -> text", quote_value);
+    r.add_typed("quote_literal", "T as any -> text", quote_value);
     r.add("ascii", "text -> int4", |_, a| {
         Ok(Int(a[0].str().chars().next().map_or(0, |it| u32::from(it).into())))
     });
@@ -540,7 +540,7 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
     r.add("to_hex", "int8 -> text", |_, a| text(format!("{:x}", a[0].int())));
     r.add_aggregate(
         "string_agg",
-        "text, text -> text",
+        "value: text as text, delimiter: text as text -> text",
         AggregateKind::Collect(|_, a| {
             // `a` has a value and a delimiter for each row. Each delimiter precedes its value, and
             // the first is dropped.
@@ -582,10 +582,10 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
             .map(|bytes| Bytes(bytes.into()))
             .ok_or_else(|| error!(sqlstate::INVALID_PARAMETER_VALUE, "invalid {} data", a[1]))
     });
-    r.add("convert_to", "text, text -> bytea", |_, a| {
+    r.add("convert_to", "text, name -> bytea", |_, a| {
         require_utf8(&a[1]).map(|()| Bytes(a[0].bytes().into()))
     });
-    r.add("convert_from", "bytea, text -> text", |_, a| {
+    r.add("convert_from", "bytea, name -> text", |_, a| {
         require_utf8(&a[1])?;
         decode_utf8(&a[0])
     });

@@ -82,7 +82,9 @@ fn decode_escapes(mut rest: &str) -> SqlResult<String> {
 }
 
 pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
-    r.add("normalize", "text, text = 'NFC' -> text", |c, a| normalize(c, a).map(SqlValue::text));
+    r.add("normalize", "unprinted text, text = 'NFC' -> text", |c, a| {
+        normalize(c, a).map(SqlValue::text)
+    });
     r.add("is_normalized", "text, text -> bool", |c, a| Ok(Bool(normalize(c, a)? == a[0].str())));
     r.add("casefold", "text -> text", |c, a| {
         c.spend(a[0].str().len())?;

@@ -125,8 +125,8 @@ fn build_headline(context: &mut CallContext<'_, '_>, all: &[SqlValue]) -> SqlRes
 
 pub(super) fn register(r: &mut FunctionRegistry) {
     const SIGNATURES: &str = "text, tsquery, text = '' -> text; \
-        text, text, tsquery, text = '' -> text; \
-        jsonb, tsquery, text = '' -> jsonb; text, jsonb, tsquery, text = '' -> jsonb; \
-        json, tsquery, text = '' -> json; text, json, tsquery, text = '' -> json";
+        regconfig, text, tsquery, text = '' -> text; \
+        jsonb, tsquery, text = '' -> jsonb; regconfig, jsonb, tsquery, text = '' -> jsonb; \
+        json, tsquery, text = '' -> json; regconfig, json, tsquery, text = '' -> json";
     r.add("ts_headline", SIGNATURES, build_headline);
 }

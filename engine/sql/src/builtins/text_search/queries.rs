@@ -68,7 +68,7 @@ fn test_match(
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
-    const PARSED: &str = "text -> tsquery; text, text -> tsquery";
+    const PARSED: &str = "text -> tsquery; regconfig, text -> tsquery";
     const JOINED: &str = "tsquery, tsquery -> tsquery";
     r.add("to_tsquery", PARSED, |c, a| build_query(c, a, SearchSyntax::Expression));
     r.add("plainto_tsquery", PARSED, |c, a| build_query(c, a, SearchSyntax::Plain));
@@ -77,7 +77,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("@@", "text, tsquery -> bool; tsvector, tsquery -> bool", |c, a| {
         test_match(c, &a[0], &a[1])
     });
-    r.add("@@", "tsquery, text -> bool; tsquery, tsvector -> bool", |c, a| {
+    r.add("@@", "unprinted tsquery, text -> bool; tsquery, tsvector -> bool", |c, a| {
         test_match(c, &a[1], &a[0])
     });
     r.add_typed("&&", JOINED, |c, a| join_queries(c, a, Connective::And));
@@ -104,5 +104,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("querytree", "tsquery -> text", |_, a| {
         Ok(SqlValue::text(a[0].text_query().query.describe_indexable_part()))
     });
-    r.add("get_current_ts_config", "-> text", |_, _| Ok(SqlValue::text(DEFAULT_LANGUAGE.name())));
+    r.add("get_current_ts_config", "-> regconfig", |_, _| {
+        Ok(SqlValue::text(DEFAULT_LANGUAGE.name()))
+    });
 }

@@ -183,18 +183,19 @@ fn list_entries(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
 fn register_conversions(r: &mut FunctionRegistry) {
     r.add(
         "to_tsvector",
-        "text -> tsvector; text, text -> tsvector; jsonb -> tsvector; text, jsonb -> tsvector; \
-         json -> tsvector; text, json -> tsvector",
+        "text -> tsvector; regconfig, text -> tsvector; \
+         jsonb -> tsvector; regconfig, jsonb -> tsvector; \
+         json -> tsvector; regconfig, json -> tsvector",
         |c, a| convert_document(c, a, &[JsonTokenKind::String]),
     );
     r.add(
         "jsonb_to_tsvector",
-        "jsonb, jsonb -> tsvector; text, jsonb, jsonb -> tsvector",
+        "jsonb, jsonb -> tsvector; regconfig, jsonb, jsonb -> tsvector",
         convert_filtered,
     );
     r.add(
         "json_to_tsvector",
-        "json, jsonb -> tsvector; text, json, jsonb -> tsvector",
+        "json, jsonb -> tsvector; regconfig, json, jsonb -> tsvector",
         convert_filtered,
     );
     r.add("array_to_tsvector", "text[] -> tsvector", collect_lexemes);
@@ -204,15 +205,16 @@ fn register_conversions(r: &mut FunctionRegistry) {
     });
     r.add_typed(
         "unnest",
-        "tsvector -> setof row lexeme:text positions:int2[] weights:text[]",
+        "tsvector: tsvector as tsvector -> \
+         setof row lexeme:text positions:int2[] weights:text[]",
         list_entries,
     );
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
     register_conversions(r);
-    r.add("setweight", "tsvector, text -> tsvector", set_weight);
-    r.add("setweight", "tsvector, text, text[] -> tsvector", |c, a| {
+    r.add("setweight", "tsvector, char -> tsvector", set_weight);
+    r.add("setweight", "tsvector, char, text[] -> tsvector", |c, a| {
         let weight = find_weight(&a[1])?;
         let chosen = read_lexeme_set(&a[2]);
         edit_vector(c, &a[0], |lexeme, positions| {
@@ -232,7 +234,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         let deleted = read_lexeme_set(&a[1]);
         edit_vector(c, &a[0], |lexeme, _| !deleted.contains(lexeme))
     });
-    r.add("ts_filter", "tsvector, text[] -> tsvector", |c, a| {
+    r.add("ts_filter", "tsvector, char[] -> tsvector", |c, a| {
         let kept = a[1].items().iter().map(find_weight).collect::<SqlResult<BTreeSet<_>>>()?;
         edit_vector(c, &a[0], |_, positions| {
             positions.retain(|it| kept.contains(&it.1));

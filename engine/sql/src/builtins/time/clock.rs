@@ -64,19 +64,23 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
         let elapsed_micros = c.session.elapsed_micros();
         Ok(TimestampTz(c.session.now_micros() + elapsed_micros))
     });
-    r.add("current_timestamp", "-> timestamptz; int4 -> timestamptz", |c, a| {
-        round_seconds(TimestampTz(c.session.now_micros()), a.first())
-    });
-    r.add("localtimestamp", "-> timestamp; int4 -> timestamp", |c, a| {
+    r.add(
+        "current_timestamp",
+        "unprinted -> timestamptz; unprinted int4 -> timestamptz",
+        |c, a| round_seconds(TimestampTz(c.session.now_micros()), a.first()),
+    );
+    r.add("localtimestamp", "unprinted -> timestamp; unprinted int4 -> timestamp", |c, a| {
         round_seconds(Timestamp(c.read_local_clock()?), a.first())
     });
-    r.add("current_time", "-> timetz; int4 -> timetz", |c, a| {
+    r.add("current_time", "unprinted -> timetz; unprinted int4 -> timetz", |c, a| {
         round_seconds(c.zone().to_zoned_time(c.session.now_micros()), a.first())
     });
-    r.add("localtime", "-> time; int4 -> time", |c, a| {
+    r.add("localtime", "unprinted -> time; unprinted int4 -> time", |c, a| {
         round_seconds(Time(c.read_local_clock()?.rem_euclid(DAY)), a.first())
     });
-    r.add("current_date", "-> date", |c, _| Ok(Date(c.read_local_clock()?.div_euclid(DAY))));
+    r.add("current_date", "unprinted -> date", |c, _| {
+        Ok(Date(c.read_local_clock()?.div_euclid(DAY)))
+    });
     r.add_volatile("clock_timestamp", "-> timestamptz", |c, _| {
         c.session.read_clock().map(TimestampTz)
     });

@@ -266,7 +266,7 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
          timetz -> timetz",
         convert_zone,
     );
-    r.add("date", "date -> date", |_, a| Ok(a[0].clone()));
+    r.add("date", "unprinted date -> date", |_, a| Ok(a[0].clone()));
     r.add("date", "timestamp -> date; timestamptz -> date", |c, a| {
         map_finite(c.zone().read_local(&a[0])?, |local| Ok(local.div_euclid(DAY))).map(Date)
     });
@@ -279,8 +279,10 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
     // The buckets of TimescaleDB start on a Monday.
     r.add_extension(
         "time_bucket",
-        "bucket_width: interval, ts: timestamp, origin: timestamp = 2000-01-03 -> timestamp; \
-         bucket_width: interval, ts: timestamptz, origin: timestamptz = 2000-01-03 -> timestamptz",
+        "unprinted bucket_width: interval, ts: timestamp, \
+         origin: timestamp = 2000-01-03 -> timestamp; \
+         unprinted bucket_width: interval, ts: timestamptz, \
+         origin: timestamptz = 2000-01-03 -> timestamptz",
         bin_timestamp,
     );
     r.add(

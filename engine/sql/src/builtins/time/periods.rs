@@ -25,7 +25,21 @@ fn test_overlap(bounds: &[SqlValue]) -> Option<bool> {
 }
 
 pub(in crate::builtins) fn register(registry: &mut FunctionRegistry) {
-    registry.add_non_strict("overlaps", "T, T, T, T -> bool", |_, bounds| {
+    registry.add_non_strict("overlaps", "unprinted T, T, T, T -> bool", |_, bounds| {
         Ok(test_overlap(bounds).map_or(SqlValue::Null, SqlValue::Bool))
     });
+    registry.add_without_body(
+        "overlaps",
+        "time, time, time, time -> bool; time, interval, time, interval -> bool; \
+         time, interval, time, time -> bool; time, time, time, interval -> bool; \
+         timetz, timetz, timetz, timetz -> bool; \
+         timestamp, timestamp, timestamp, timestamp -> bool; \
+         timestamp, timestamp, timestamp, interval -> bool; \
+         timestamp, interval, timestamp, timestamp -> bool; \
+         timestamp, interval, timestamp, interval -> bool; \
+         timestamptz, timestamptz, timestamptz, timestamptz -> bool; \
+         timestamptz, timestamptz, timestamptz, interval -> bool; \
+         timestamptz, interval, timestamptz, timestamptz -> bool; \
+         timestamptz, interval, timestamptz, interval -> bool",
+    );
 }

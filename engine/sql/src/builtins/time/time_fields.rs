@@ -296,7 +296,7 @@ pub(in crate::builtins) fn register(r: &mut FunctionRegistry) {
     });
     r.add(
         "date_trunc",
-        "text, timestamptz -> timestamptz; text, timestamptz, zone: text -> timestamptz",
+        "text, timestamptz -> timestamptz; text, timestamptz, text as zone: text -> timestamptz",
         truncate_instant,
     );
     r.add_typed("date_trunc", "text, interval -> interval", |_, a| truncate_interval(&a[0], &a[1]));

@@ -2,9 +2,10 @@
 //! print is returned as written, and reported by [`DefinitionPrinter::take_deviation`].
 //!
 //! PostgreSQL shows the overloads and implicit casts that it has chosen, and syntax that a plan
-//! no longer has. So the printer starts from the parser's tree, and types it with PostgreSQL's
-//! signatures instead of the interpreter's. Its input has been validated by the binder, and its
-//! output never decides what a definition means.
+//! no longer has. So the printer starts from the parser's tree, and types it by PostgreSQL's rules,
+//! with the signatures in `builtins`. The binder's types would give other casts: it has no
+//! `regconfig`, widens the operands of `int4 + int8`, and compares values without an operator. The
+//! input has been validated by the binder, and the output never decides what a definition means.
 //!
 //! For example, with a `varchar` column, `kind != 'a'` is printed as `((kind)::text <> 'a'::text)`.
 //! Start reading at `definitions`. Each `print_*` method turns a node of the syntax tree into a

@@ -298,6 +298,27 @@ async fn a_snapshot_restore_orphans_no_row_of_a_composite_key() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_restore_compares_a_key_under_its_collation() -> Result<()> {
+    let schema = "
+        create collation folded (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+        create table teams (id int primary key, name text collate folded unique);
+        create table members (id int primary key, team text collate folded references teams (name));
+        insert into teams values (1, 'blue')";
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    cluster.define_sql(schema).await?;
+    let client = cluster.client(1);
+    check(&cluster, &["snapshot", "create", "good"], 0, &[]).await;
+    let later = "update teams set name = 'Blue'; insert into teams values (2, 'Red');
+                 insert into members values (1, 'RED')";
+    client.query_rows(later).await?;
+    let restore = ["snapshot", "restore", "good", "-c", "teams"];
+    check(&cluster, &restore, 1, &["members_team_fkey"]).await;
+    client.query_rows("update members set team = 'Blue'").await?;
+    check(&cluster, &restore, 0, &["1 deleted"]).await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_restore_to_a_point_in_time_removes_later_rows() -> Result<()> {
     let cluster = Cluster::start(1, Options::unproxied()).await?;
     cluster.define_sql(VISITS).await?;

@@ -164,6 +164,7 @@ fn check_key_target(
     table: &ModelTable,
     key: &ForeignKey,
 ) -> SqlResult<()> {
+    check_collations(model, table, key)?;
     if let Some((_, id_type)) = find_service_target(key) {
         if !key.references_id(&["id".to_owned()]) {
             return Err(refuse("a key to this column", "Reference the column id."));
@@ -232,6 +233,28 @@ fn check_key_target(
         if is_assigned && matches!(own.source, ValueSource::Generated(_)) {
             let message = format!("its action would assign the generated column {}", own.name);
             return Err(SqlError::new(sqlstate::SYNTAX_ERROR, message));
+        }
+    }
+    Ok(())
+}
+
+/// As in PostgreSQL 18, both sides must agree on which strings are equal.
+fn check_collations(
+    model: &DefinitionModel,
+    table: &ModelTable,
+    key: &ForeignKey,
+) -> SqlResult<()> {
+    let find_order = |table: &ModelTable, name: &str| {
+        let order = table.find_column(name)?.collation.as_named()?.order;
+        order.is_nondeterministic().then_some(order)
+    };
+    let target = model.tables.get(&key.table);
+    for (at, name) in key.columns.iter().enumerate() {
+        let other = target.and_then(|it| find_order(it, list_referenced(key, it).get(at)?));
+        if find_order(table, name) != other {
+            let message = format!("column {name} and its target have incompatible collations");
+            let error = SqlError::new(sqlstate::COLLATION_MISMATCH, message);
+            return Err(advise(error, "If one is nondeterministic, both must be the same."));
         }
     }
     Ok(())

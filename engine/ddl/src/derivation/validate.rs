@@ -64,13 +64,13 @@ pub(crate) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlR
             return Err(refuse(&what, "Put the key on a generated text column."));
         }
     }
-    check_collations(model, table)?;
+    check_collations(table)?;
     table.check_partitions()?;
     check_foreign_keys(model, table)
 }
 
 /// Refuses the keys that would compare stored strings although their collation says otherwise.
-fn check_collations(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {
+fn check_collations(table: &ModelTable) -> SqlResult<()> {
     let has_nondeterministic = |table: &ModelTable, names: &[String]| {
         let mut columns = names.iter().filter_map(|name| table.find_column(name));
         columns.any(|column| !column.collation.is_deterministic())
@@ -81,15 +81,6 @@ fn check_collations(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()
     {
         let what = "a primary key with a nondeterministic collation";
         return Err(refuse(what, "Use a unique constraint."));
-    }
-    for key in &table.foreign_keys {
-        let target = model.tables.get(&key.table);
-        if has_nondeterministic(table, &key.columns)
-            || target.is_some_and(|target| has_nondeterministic(target, &key.referred))
-        {
-            let what = "a foreign key with a nondeterministic collation";
-            return Err(refuse(what, "Reference the primary key."));
-        }
     }
     if let Some(partitioning) = &table.partitioning
         && table

@@ -210,7 +210,8 @@ fn find_changed_column(
             let alternative = "give the new column a different name";
             Some((format!("moving column {name} to another field"), alternative))
         } else if recollates_constraint(new.table, before, after) {
-            let alternative = "drop its checks and its partial and expression indexes first";
+            let alternative =
+                "drop its checks, foreign keys, and partial and expression indexes first";
             Some((format!("changing the collation of column {name}"), alternative))
         } else if before.stores_integer_id != after.stores_integer_id {
             Some((format!("adding or dropping the integer foreign key on {name}"), REPLACE))
@@ -228,8 +229,8 @@ fn find_changed_column(
     })
 }
 
-/// Whether a column changes its collation while a check or an index expression of `table` reads
-/// it. Those could then have other results for the existing rows.
+/// Whether a column changes its collation while a check, a foreign key or an index expression of
+/// `table` reads it. Those could then have other results for the existing rows.
 pub(crate) fn recollates_constraint(
     table: &ModelTable,
     before: &SqlColumn,
@@ -242,6 +243,11 @@ pub(crate) fn recollates_constraint(
     if let (Some(old), Some(new)) = (&before.named_collation, &after.named_collation)
         && old.name == new.name
         && new.is_nondeterministic
+    {
+        return true;
+    }
+    if before.named_collation.as_ref().is_some_and(|old| old.is_nondeterministic)
+        && table.foreign_keys.iter().any(|key| key.columns.contains(&after.name))
     {
         return true;
     }

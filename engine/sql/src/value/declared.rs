@@ -78,8 +78,18 @@ impl TextOrder {
     }
 
     /// Whether different strings can be equal.
-    pub(crate) fn is_nondeterministic(self) -> bool {
+    pub fn is_nondeterministic(self) -> bool {
         self.as_icu().is_some_and(|it| !it.is_deterministic())
+    }
+
+    /// Bytes that are the same for all strings that equal `text`, if there are several.
+    pub fn build_equality_key(self, text: &str) -> Option<Vec<u8>> {
+        self.as_icu().filter(|it| !it.is_deterministic()).map(|it| it.build_key(text))
+    }
+
+    /// Whether two values are equal if their strings have this order.
+    pub fn are_equal(self, a: &SqlValue, b: &SqlValue) -> bool {
+        a == b || (self.is_nondeterministic() && self.compare(a, b, JsonOrder::Linguistic).is_eq())
     }
 
     /// Whether `value_type` is a row, or an array of rows, whose fields can have their own order.

@@ -69,7 +69,14 @@ impl RowLayout {
         });
         let checks = table.checks.iter().map(|it| (it.name.clone(), it.expression.clone()));
         let keys = table.foreign_keys.iter().filter(|key| !key.has_reference).map(|key| {
-            (key.name.clone(), format!("{} -> {}", key.columns.join(", "), key.collection))
+            let mut link = format!("{} -> {}", key.columns.join(", "), key.collection);
+            // These collations decide which rows match.
+            let columns = table.columns.iter().filter(|it| key.columns.contains(&it.name));
+            let collations = columns.filter_map(|column| column.named_collation.as_ref());
+            for collation in collations.filter(|it| it.is_nondeterministic) {
+                link += &format!(" collate \"{}\"", collation.locale);
+            }
+            (key.name.clone(), link)
         });
         let triggers = table.triggers.iter().filter_map(|source| {
             let (name, _) = source.strip_prefix(CONSTRAINT_TRIGGER)?.split_once('"')?;

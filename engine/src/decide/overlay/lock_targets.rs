@@ -80,11 +80,7 @@ impl Overlay {
         let mode = if keeps_keys { LockMode::Exclusive } else { LockMode::AccessExclusive };
         self.request_lock(LockTarget::Table(collection), LockMode::RowExclusive);
         if before.is_some() && !keeps_keys {
-            self.request_lock(LockTarget::AllKeys(collection), LockMode::RowExclusive);
-            if is_marked {
-                // Without row locks, only this keeps others from referencing the key.
-                self.request_lock(LockTarget::Table(collection), LockMode::Exclusive);
-            }
+            self.request_all_keys(collection);
         }
         if is_marked {
             return;
@@ -92,6 +88,24 @@ impl Overlay {
         self.request_lock(LockTarget::Row(collection, id.into()), mode);
         for value in values {
             self.request_lock(value, LockMode::Exclusive);
+        }
+    }
+
+    /// Waits for those who have locked all keys of a table, before one of them is removed.
+    fn request_all_keys(&self, collection: u32) {
+        self.request_lock(LockTarget::AllKeys(collection), LockMode::RowExclusive);
+        if self.hidden.has_marked(collection) {
+            // Without row locks, only this keeps others from referencing the key.
+            self.request_lock(LockTarget::Table(collection), LockMode::Exclusive);
+        }
+    }
+
+    /// Locks a row whose referenced value changes. [`Self::request_write_locks`] does so only if a
+    /// unique index has the value, and not if a trigger keeps it unique.
+    pub(in crate::decide) fn request_key_change(&self, collection: u32, id: &str) {
+        if self.locks.is_tracked() {
+            self.request_all_keys(collection);
+            self.request_lock(LockTarget::Row(collection, id.into()), LockMode::AccessExclusive);
         }
     }
 

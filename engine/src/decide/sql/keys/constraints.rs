@@ -441,7 +441,13 @@ impl OverlayHost<'_, '_> {
             }
             let queue = &self.statement.constraints;
             for key in queue.keys[&entry].iter().filter(|key| is_selected(queue, key, direction)) {
-                tasks.extend(KeyTask::list(change, key, direction, meter)?);
+                let added = KeyTask::list(change, key, direction, meter)?;
+                if let (KeyDirection::Incoming, Some(new)) = (direction, &change.new)
+                    && !added.is_empty()
+                {
+                    self.writer.overlay.request_key_change(change.collection, &new.id);
+                }
+                tasks.extend(added);
             }
         }
         Ok(tasks)

@@ -3,8 +3,9 @@
 
 use std::collections::HashSet;
 
-use aerodb_proto::Collection;
+use aerodb_proto::{Collection, SqlColumn};
 use aerodb_search::unicode17;
+use aerodb_sql::TextOrder;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::differences::PastCollection;
@@ -54,6 +55,11 @@ impl KeySide<'_> {
         for column in &columns {
             members.add_name(name_field(column));
         }
+        let find_order = |column: &&SqlColumn| {
+            let named = column.named_collation.as_ref()?;
+            TextOrder::from_locale(&named.locale, !named.is_nondeterministic).ok()
+        };
+        let orders: Vec<_> = columns.iter().map(|it| find_order(it).unwrap_or_default()).collect();
         let all = keys::ids_after(None);
         let mut documents = view.documents_at(rows.id, rows.revision, &all, false);
         let mut key = Vec::new();
@@ -61,7 +67,7 @@ impl KeySide<'_> {
             let fields = body::read(document.body, &members)
                 .map_err(|error| Error::malformed("a document", error))?;
             key.clear();
-            for column in &columns {
+            for (column, order) in columns.iter().zip(&orders) {
                 // The two tables can store equal values differently.
                 let value = match fields.get(name_field(column)) {
                     None | Some(Value::Null) => continue 'rows,
@@ -70,6 +76,11 @@ impl KeySide<'_> {
                     }
                     Some(Value::String(text)) if column.sql_type.ends_with("citext") => {
                         Value::String(unicode17::lowercase_text(text))
+                    }
+                    Some(Value::String(text))
+                        if let Some(equal) = order.build_equality_key(text) =>
+                    {
+                        Value::String(hex::encode(equal))
                     }
                     Some(other) => other.clone(),
                 };

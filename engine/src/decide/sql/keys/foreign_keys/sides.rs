@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use aerodb_sql::{
     FullName, ScalarExpression, ScanCondition, ScanRequest, SqlMeter, SqlResult, SqlType, SqlValue,
-    StoredRow, TableField,
+    StoredRow, TableField, TextOrder,
 };
 
 use crate::catalog::policy::DocumentAccess;
@@ -77,6 +77,22 @@ fn is_within(bounds: Option<&ScalarExpression>, row: &[SqlValue]) -> SqlResult<b
     Ok(matches!(bounds.evaluate_row(row, BOUNDS_UNITS_MAX)?, SqlValue::Bool(true)))
 }
 
+/// The collation of a column. Both sides of a key have the same one if it is nondeterministic.
+fn find_collation(table: &MappedTable, column: usize) -> TextOrder {
+    table.table.definition.declared_types.get(column).map(|it| it.collation).unwrap_or_default()
+}
+
+/// Whether two values of `columns` are equal under their collations.
+fn are_equal<'v>(
+    table: &MappedTable,
+    columns: &[usize],
+    own: impl Iterator<Item = &'v SqlValue>,
+    other: &[SqlValue],
+) -> bool {
+    let mut pairs = columns.iter().zip(own.zip(other));
+    pairs.all(|(at, (own, other))| find_collation(table, *at).are_equal(own, other))
+}
+
 impl KeySide {
     pub(super) fn of_columns(table: &Arc<MappedTable>, columns: Vec<usize>) -> Self {
         let mut members = MemberNames::default();
@@ -119,6 +135,15 @@ impl KeySide {
         a.id == b.id
             && (matches!(self, Self::DocumentId { .. })
                 || self.members().is_some_and(|it| has_same_cells(&a.record, &b.record, it)))
+    }
+
+    fn is_same_value(&self, a: &KeyValue, b: &KeyValue) -> bool {
+        match (self, a, b) {
+            (Self::Columns { table, columns, .. }, KeyValue::Columns(a), KeyValue::Columns(b)) => {
+                are_equal(table, columns, a.iter(), b)
+            }
+            _ => a == b,
+        }
     }
 
     /// Reads the key values of the row `version`. An array of references can have several.
@@ -234,7 +259,8 @@ impl OverlayHost<'_, '_> {
     ) -> Result<Option<DocumentVersion>, HostError> {
         let record = self.writer.overlay.document(side.collection(), id)?;
         let version = record.map(|record| DocumentVersion::new(id, record));
-        Ok(if side.read_values(version.as_ref(), meter)?.contains(value) { version } else { None })
+        let values = side.read_values(version.as_ref(), meter)?;
+        Ok(if values.iter().any(|it| side.is_same_value(it, value)) { version } else { None })
     }
 
     /// Visits the rows whose `columns` equal `values`, bypassing row-level security. `visit`
@@ -249,16 +275,24 @@ impl OverlayHost<'_, '_> {
         mut visit: impl FnMut(&StoredRow) -> SqlResult<bool>,
     ) -> Result<(), HostError> {
         let fields: Vec<_> = columns.iter().copied().map(TableField::Column).collect();
-        let pairs = fields.iter().zip(values);
-        let conditions: Vec<_> =
-            pairs.map(|(field, value)| ScanCondition::equal(field, value.clone())).collect();
-        let has_values = |row: &&StoredRow| columns.iter().map(|at| &row.values[*at]).eq(values);
+        let mut conditions = Vec::new();
+        for ((at, field), value) in columns.iter().zip(&fields).zip(values) {
+            // A scan compares the stored strings.
+            if !find_collation(table, *at).is_nondeterministic() {
+                conditions.push(ScanCondition::equal(field, value.clone()));
+            }
+        }
+        let is_exact = conditions.len() == columns.len();
+        let page_rows = if is_exact { rows_max } else { usize::MAX };
+        let has_values = |row: &&StoredRow| {
+            are_equal(table, columns, columns.iter().map(|at| &row.values[*at]), values)
+        };
         let mut count = 0;
         let mut cursor = None;
         loop {
             let request = ScanRequest {
-                limit: Some(rows_max).filter(|it| *it <= PAGE_ROWS_MAX),
-                rows_wanted: rows_max.min(PAGE_ROWS_MAX),
+                limit: Some(page_rows).filter(|it| *it <= PAGE_ROWS_MAX),
+                rows_wanted: page_rows.min(PAGE_ROWS_MAX),
                 cursor,
                 ..ScanRequest::new(&table.table, &conditions)
             };

@@ -643,13 +643,12 @@ impl<'a> TokenCursor<'a> {
             (Some(SqlType::Float8), [1..=24]) => SqlType::Float4,
             (Some(SqlType::Float8), [25..=53]) => SqlType::Float8,
             (Some(SqlType::Vector(_)), &[dimensions]) => SqlType::Vector(Some(dimensions)),
-            (Some(time @ (SqlType::Timestamp | SqlType::TimestampTz)), [6]) => time,
+            // PostgreSQL reduces a higher precision to 6.
+            (Some(time @ (SqlType::Timestamp | SqlType::TimestampTz)), [6..=u32::MAX]) => time,
             (Some(time @ (SqlType::Timestamp | SqlType::TimestampTz)), &[digits @ 0..=5]) => {
                 SqlType::RoundedTimestamp { has_zone: time == SqlType::TimestampTz, digits }
             }
-            (Some(ref time), &[digits @ 0..=6])
-                if let Some(rounded) = time.with_time_precision(digits) =>
-            {
+            (Some(ref time), &[digits]) if let Some(rounded) = time.with_time_precision(digits) => {
                 rounded
             }
             (Some(_), _) => {

@@ -120,6 +120,17 @@ async fn a_transaction_continues_if_others_truncate_or_alter_what_it_has_read() 
 }
 
 #[tokio::test]
+async fn one_statement_locks_as_many_tables_as_pg_dump_names() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let observer = login.connect(cluster.node(1)).await?;
+    let client = login.connect(cluster.node(1)).await?;
+    expect(&client, "create table last (id int primary key)", OK).await?;
+    let names = ["public.test"; 8_000].join(", ");
+    expect(&client, &format!("begin; lock table {names}, last in access share mode"), OK).await?;
+    expect(&observer, "begin; lock table last nowait", "55P03").await
+}
+
+#[tokio::test]
 async fn a_portal_locks_the_rows_of_each_execute_message() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
     let observer = login.connect(cluster.node(1)).await?;

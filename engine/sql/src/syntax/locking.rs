@@ -114,11 +114,12 @@ pub(super) fn rewrite_lock(mut cursor: TokenCursor<'_>) -> SqlResult<Vec<TokenWi
     let write_call = |table: &QualifiedName| {
         let schema = quote_string(table.schema.as_deref().unwrap_or_default());
         format!(
-            "{LOCK_TABLE}({schema}, {}, {mode}, {})",
+            "{LOCK_TABLE}({schema}, {}, {mode}, {}) is null",
             quote_string(&table.name),
             policy as usize
         )
     };
     let calls: Vec<String> = tables.iter().map(write_call).collect();
-    tokenize_at(&format!("select {}", calls.join(", ")), origin)
+    // `pg_dump` names more tables than a result can have columns.
+    tokenize_at(&format!("select array[{}]", calls.join(", ")), origin)
 }

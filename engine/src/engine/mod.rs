@@ -57,6 +57,8 @@ pub struct Engine {
     writing: Mutex<()>,
     /// Held during a batch of garbage collection, which resumes where the previous one ended.
     collecting: Mutex<Option<dropped_collections::PendingPurge>>,
+    /// The last result of [`Self::find_dead_data`].
+    dead_data: Mutex<Option<reclaim::DeadDataEstimate>>,
     /// The voters that lack this node's Vault key. While there are any, no secret is stored.
     pub(crate) voters_without_vault_key: Mutex<Vec<u64>>,
     /// Index usage statistics. They are shared with every state, so they survive a snapshot
@@ -107,6 +109,7 @@ impl Engine {
             disk_budget: DiskBudget::default(),
             writing: Mutex::new(()),
             collecting: Mutex::new(None),
+            dead_data: Mutex::new(None),
             voters_without_vault_key: Mutex::default(),
         })
     }

@@ -11,6 +11,7 @@ use super::Engine;
 use super::readers::OpenViews;
 use super::state_pairs::KEYS_END;
 use crate::catalog::Catalog;
+use crate::query::engine_state::decode_meta;
 use crate::storage::dead_bytes::{self, DeadSpan, FamilyKeys};
 use crate::storage::error::Error;
 use crate::storage::kv::{Cf, FamilyFiles, KeyRange, KeySpan, KvSnapshot, KvStore};
@@ -20,6 +21,13 @@ use crate::storage::state::{self, COLLECTION_FAMILIES, DOC, HISTORY, INDEX, INDE
 const RANGE_BYTES_MIN: u64 = 64 << 10;
 /// For how many compactions that may not fit on the disk one batch measures the live data.
 const MEASURED_COMPACTIONS_MAX: usize = 4;
+
+/// An estimate, and the state of the store for which it was made.
+pub(super) struct DeadDataEstimate {
+    latest_sequence: u64,
+    families: Vec<FamilyFiles>,
+    dead: DeadData,
+}
 
 /// The dead bytes in the state's files that are worth a compaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -62,6 +70,14 @@ impl Engine {
         if families.iter().all(|family| family.count_bytes() == 0) {
             return Ok(DeadData::default());
         }
+        // The estimate visits every collection, which an idle node need not repeat.
+        let latest_sequence = current.store.read_sequences().latest;
+        if let Some(known) = &*self.dead_data.lock()
+            && known.latest_sequence == latest_sequence
+            && known.families == families
+        {
+            return Ok(known.dead.clone());
+        }
         let snapshot = current.store.snapshot();
         let mut documents = 0;
         for collection in current.catalog.iter() {
@@ -83,7 +99,15 @@ impl Engine {
             spans.extend(found.into_iter().map(|span| (cf, span)));
         }
         spans.sort_by_key(|(_, span)| Reverse(span.bytes));
-        Ok(DeadData { spans })
+        let dead = DeadData { spans };
+        // Apply publishes its catalog after it has written, so the catalog can have been older.
+        let stored =
+            snapshot.get(state::META, keys::STATE)?.map(|it| decode_meta(&it)).transpose()?;
+        if stored.is_some_and(|meta| current.catalog.is_current(&meta)) {
+            let estimate = DeadDataEstimate { latest_sequence, families, dead: dead.clone() };
+            *self.dead_data.lock() = Some(estimate);
+        }
+        Ok(dead)
     }
 
     /// The most bytes in the state's files that deletions in memory can hide. No compaction frees
@@ -208,7 +232,7 @@ pub(super) fn measure_flushed(
 /// The key ranges of `cf` that belong to no collection or index, in ascending order.
 fn list_unused_ranges(catalog: &Catalog, cf: Cf) -> Vec<KeyRange> {
     let mut used: Vec<KeyRange> = Vec::new();
-    for id in catalog.iter().map(|collection| collection.id) {
+    for &id in catalog.collections_by_id().keys() {
         if cf == INDEX || cf == INDEX_HISTORY {
             let indexes = catalog.indexes(id).iter().map(|index| index.definition.id);
             used.extend(indexes.map(|it| (keys::index_prefix(id, it), keys::index_end(id, it))));

@@ -3,7 +3,7 @@
 //!
 //! An example is a trigger that calls `current_setting('request.headers')`.
 
-use aerodb_proto::{SqlDefinitions, SqlTableSchema};
+use aerodb_proto::{SqlDefinitions, SqlTableDeclaration, SqlTableSchema};
 use aerodb_sql::{CodeFacts, CodeFeature, STORAGE_OPERATION_SETTING, SqlCatalog};
 
 /// The settings that exist only if a definition reads them.
@@ -32,7 +32,15 @@ pub(super) fn is_request_read(catalog: &SqlCatalog, definitions: &SqlDefinitions
 
 /// Whether the definition of `table` may read a request setting.
 pub(super) fn is_request_read_by_table(table: &SqlTableSchema) -> bool {
-    is_in_script(&table.source)
+    let is_declared = |declaration: &SqlTableDeclaration| {
+        let conditions = declaration.policies.iter().flat_map(|it| [&it.using, &it.check]);
+        let predicates = declaration.indexes.iter().map(|index| &index.condition);
+        let keys = declaration.indexes.iter().flat_map(|index| &index.keys);
+        conditions.chain(predicates).flatten().any(|it| is_in_expression(it))
+            || keys.filter(|key| key.is_expression).any(|key| is_in_expression(&key.source))
+    };
+    // The expressions of a declaration are much shorter than the source.
+    table.declaration.as_deref().map_or_else(|| is_in_script(&table.source), is_declared)
         || table.columns.iter().any(|column| is_in_expression(&column.expression))
         || table.checks.iter().any(|check| is_in_expression(&check.expression))
 }

@@ -607,3 +607,19 @@ async fn a_block_fails_if_no_transaction_can_validate_its_table() {
     let error = api.fail_sql("insert into notes values (0, 0, 1)", 409).await;
     assert_eq!(error["sqlstate"], "23505", "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn functions_can_together_exceed_the_size_of_a_command() {
+    let api = TestApi::start().await;
+    let padding = "x".repeat(500_000);
+    for number in 0..20 {
+        let body = format!("select {number} -- {padding}");
+        api.run_sql(&format!("create function f{number}() returns int language sql as '{body}'"))
+            .await;
+    }
+    let replace = "create or replace function f3() returns int language sql as 'select -3'";
+    api.run_sql(&format!("begin; {replace}; select f3(); drop function f4; commit")).await;
+    api.run_sql("begin; drop function f5; select 1; rollback").await;
+    assert_eq!(api.run_sql("select f3(), f5(), f19()").await, json!([[-3, 5, 19]]));
+    assert_eq!(api.fail_sql("select f4()", 400).await["sqlstate"], "42883");
+}

@@ -75,7 +75,7 @@ pub(crate) fn record(data_dir: &Path) -> Result<()> {
         ..Default::default()
     });
     changes.push(Change::ChangeSql(proto::ChangeSql {
-        definitions: Some(view.sql_definitions()),
+        definitions: Some(proto::SqlDefinitions::clone(&view.sql_definitions())),
         tables: sql_tables.collect(),
         ..Default::default()
     }));

@@ -283,6 +283,13 @@ impl<'a> EffectWriter<'a> {
                 self.meta.record_catalog_change();
             }
             Kind::ChangeCollection(change) => self.change_collection(change)?,
+            Kind::ChangeSqlObjects(objects) => {
+                for proto::SqlObjectChange { key, record } in objects.changes {
+                    let stored = record.map(|record| record.encode_to_vec());
+                    self.batch.set(META, keys::sql_object(&key).into(), stored.map(Bytes::from));
+                }
+                self.meta.record_catalog_change();
+            }
             Kind::IndexBatch(batch) => self.apply_index_batch(batch)?,
             Kind::HiddenBatch(batch) => self.apply_hidden_batch(batch)?,
             Kind::CommitHidden(collection) => self.commit_hidden(collection)?,
@@ -679,7 +686,8 @@ fn takes_revision(kind: &Kind) -> bool {
         | Kind::CreateCollection(_)
         | Kind::DropCollection(_)
         | Kind::CommitHidden(_)
-        | Kind::ChangeCollection(_) => true,
+        | Kind::ChangeCollection(_)
+        | Kind::ChangeSqlObjects(_) => true,
         // The new revision keeps older readers from caching the former bytes again.
         Kind::RewriteDoc(_) | Kind::HiddenBatch(_) => true,
         Kind::NewSession(_)

@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
-use aerodb_proto::{Collection, CollectionRestore, ColumnChange, SqlDefinitions, StateMeta};
+use aerodb_proto::{
+    ChangeSqlObjects, Collection, CollectionRestore, ColumnChange, SqlDefinitions, StateMeta,
+};
 use aerodb_sql::RowOperation;
 use aerodb_sql::base::SharedMap;
 use prost::Message;
@@ -15,7 +17,8 @@ use crate::catalog::policy::CollectionPolicies;
 use crate::catalog::schema::Schema;
 use crate::catalog::schema::versions::SchemaVersions;
 use crate::catalog::sql::{
-    BUCKETS_COLLECTION, CompiledSchema, OBJECTS_COLLECTION, SQL_COLLECTION, SchemaCache, SqlSchema,
+    BUCKETS_COLLECTION, CompiledSchema, OBJECTS_COLLECTION, ObjectRecords, SQL_COLLECTION,
+    SchemaCache, SqlSchema,
 };
 use crate::catalog::{CollectionProperty, column_changes};
 use crate::document::date_time::InCollection;
@@ -64,13 +67,20 @@ pub struct Catalog {
     /// The added, renamed and dropped columns that must be applied when older rows are read, by the
     /// collection's ID.
     column_changes: SharedMap<u32, Arc<[ColumnChange]>>,
+    sql_objects: ObjectRecords,
+    /// The result of [`Self::share_sql_definitions`], which clones share until it changes.
+    sql_definitions: Arc<OnceLock<Option<Arc<SqlDefinitions>>>>,
     sql: SchemaCache,
     /// The result of [`Self::awaits_access_conversion`], which every request of a client needs.
     awaits_access_conversion: OnceLock<bool>,
 }
 
-/// The encoded records of collections, by ID. `None` stands for a deleted one.
-pub(crate) type WrittenRecords = BTreeMap<u32, Option<Box<[u8]>>>;
+/// The encoded records that a batch writes. `None` stands for a deleted one.
+#[derive(Default)]
+pub(crate) struct WrittenRecords {
+    collections: BTreeMap<u32, Option<Box<[u8]>>>,
+    sql_objects: BTreeMap<Vec<u8>, Option<Box<[u8]>>>,
+}
 
 /// A collection, and the index that defines one of its references.
 type Referrer = (u32, Arc<CompiledIndex>);
@@ -109,7 +119,9 @@ impl Catalog {
                 _ => changed.push(value.into()),
             }
         }
-        self.replace_records(revision, removed, changed)
+        let mut catalog = self.replace_records(revision, removed, changed)?;
+        catalog.replace_sql_objects(ObjectRecords::load(snapshot)?);
+        Ok(catalog)
     }
 
     /// The stored form of the collection `id`, if it was read from storage.
@@ -137,18 +149,31 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// The last record of each collection that `batch` writes, or `None` if it deletes that.
+    /// The last version of each record that `batch` writes.
     pub(crate) fn list_written(batch: &WriteBatch) -> WrittenRecords {
-        let writes = batch.single_writes(META);
-        writes
-            .filter_map(|(key, value)| Some((keys::parse_collection(key)?, value.map(Box::from))))
-            .collect()
+        let mut written = WrittenRecords::default();
+        for (key, value) in batch.single_writes(META) {
+            if let Some(id) = keys::parse_collection(key) {
+                written.collections.insert(id, value.map(Box::from));
+            } else if let Some(object) = keys::parse_sql_object(key) {
+                written.sql_objects.insert(object.to_vec(), value.map(Box::from));
+            }
+        }
+        written
     }
 
     /// The catalog at `revision`, after the batch that has `written` these records.
     pub(crate) fn advance(&self, revision: u64, written: WrittenRecords) -> Result<Self, Error> {
-        let ids: Vec<u32> = written.keys().copied().collect();
-        self.replace_records(revision, ids, written.into_values().flatten().collect())
+        let WrittenRecords { collections, sql_objects } = written;
+        let ids: Vec<u32> = collections.keys().copied().collect();
+        let added = collections.into_values().flatten().collect();
+        let mut catalog = self.replace_records(revision, ids, added)?;
+        let mut objects = self.sql_objects.clone();
+        for (key, stored) in &sql_objects {
+            objects.set_stored(key, stored.as_deref())?;
+        }
+        catalog.replace_sql_objects(objects);
+        Ok(catalog)
     }
 
     /// Whether the collections and marks are those of the state whose counters are `meta`.
@@ -188,12 +213,44 @@ impl Catalog {
     }
 
     pub(crate) fn compile_sql(&self) -> &Arc<CompiledSchema> {
-        self.sql.load(&self.by_id, || self.sql_definitions())
+        self.sql.load(&self.by_id, || self.share_sql_definitions())
     }
 
     /// The stored SQL definitions that belong to no collection.
     pub fn sql_definitions(&self) -> Option<&SqlDefinitions> {
+        self.share_sql_definitions().map(Arc::as_ref)
+    }
+
+    /// Like [`Self::sql_definitions`], for keeping them without a copy.
+    pub(crate) fn share_sql_definitions(&self) -> Option<&Arc<SqlDefinitions>> {
+        let assemble = || Some(Arc::new(self.sql_objects.assemble(self.find_shared_record()?)));
+        self.sql_definitions.get_or_init(assemble).as_ref()
+    }
+
+    /// The part of the SQL definitions that the record of `_sql` holds.
+    pub(crate) fn find_shared_record(&self) -> Option<&SqlDefinitions> {
         self.get(SQL_COLLECTION)?.sql_definitions.as_deref()
+    }
+
+    pub(crate) fn sql_objects(&self) -> &ObjectRecords {
+        &self.sql_objects
+    }
+
+    /// Replaces the records of SQL objects, and returns the change, unless they are the same.
+    pub(crate) fn replace_sql_objects(&mut self, new: ObjectRecords) -> Option<ChangeSqlObjects> {
+        let change = self.sql_objects.describe_change(&new)?;
+        self.sql_objects = new;
+        self.sql.discard_current();
+        self.forget_derived(SQL_COLLECTION);
+        Some(change)
+    }
+
+    /// Discards what was derived from the record of the collection `name`.
+    fn forget_derived(&mut self, name: &str) {
+        if name == SQL_COLLECTION {
+            self.sql_definitions = Arc::default();
+        }
+        self.awaits_access_conversion.take();
     }
 
     /// Whether an earlier release has stored SQL definitions with `aerodb.postgres_rules` off, and
@@ -548,8 +605,8 @@ impl Catalog {
             self.sql.note_removal(former.collection.id);
         }
         self.sql.note_change(collection.id);
+        self.forget_derived(&collection.name);
         self.by_id.insert(collection.id, collection);
-        self.awaits_access_conversion.take();
         Ok(())
     }
 
@@ -568,7 +625,7 @@ impl Catalog {
                 listed.remove(name);
             }
             self.sql.note_removal(collection.id);
-            self.awaits_access_conversion.take();
+            self.forget_derived(name);
         }
     }
 }

@@ -91,13 +91,16 @@ pub fn build_sql_change(view: &StateView, plan: &DefinitionPlan) -> Change {
         table: change.table.clone(),
         requires_empty: change.requires_empty.is_some(),
     });
-    Change::ChangeSql(proto::ChangeSql {
+    let mut change = proto::ChangeSql {
         catalog_revision: view.catalog_revision(),
         definitions: plan.definitions.clone(),
         tables: tables.collect(),
         recreated_sequences: plan.recreated_sequences.clone(),
         sequence_moves: plan.sequence_moves.clone(),
-    })
+        objects: None,
+    };
+    view.omit_unchanged_objects(&mut change);
+    Change::ChangeSql(change)
 }
 
 /// Refuses a change that is valid only for an empty table if the table has rows.

@@ -23,7 +23,7 @@ pub const OBJECTS: &str = "_objects";
 
 fn find_record(view: &StateView, collection: &str) -> Option<Box<SqlTranslation>> {
     if collection == OBJECTS {
-        view.sql_definitions().file_translation
+        view.sql_definitions().file_translation.clone()
     } else {
         view.collection(collection)?.sql_table.as_ref()?.translation.clone()
     }

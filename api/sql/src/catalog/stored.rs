@@ -29,10 +29,7 @@ pub type SqlScripts = BTreeMap<String, String>;
 /// The definitions and user collections in `view`.
 pub fn read_catalog(view: &StateView) -> StoredCatalog {
     let mut catalog = StoredCatalog {
-        definitions: view
-            .sql_collection()
-            .map(|it| PLANNER_CACHE.convert_definitions(it))
-            .unwrap_or_default(),
+        definitions: view.sql_definitions().into(),
         collections: PLANNER_CACHE.convert_collections(view.collections_by_id()),
         initial_grants: view.choose_initial_grants(None),
         author: DefinitionAuthor::Script,

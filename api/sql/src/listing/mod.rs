@@ -260,7 +260,7 @@ pub(crate) async fn list(
 
 fn list_definitions(view: &StateView, show: SourceFormatter) -> SqlDefinitionList {
     let schema = view.sql_schema();
-    let definitions = view.sql_definitions();
+    let definitions = aerodb_proto::SqlDefinitions::clone(&view.sql_definitions());
     let enums = definitions.enums.into_iter().map(|found| SqlEnumDescription {
         schema: found.schema,
         name: found.name,

@@ -46,7 +46,7 @@ pub(super) fn plan_steps(view: &StateView) -> Vec<UpgradeStep> {
             ChangeSqlTable { collection: collection.name.clone(), table, requires_empty: false };
         steps.push(build_step(ChangeSql { tables: vec![change], ..ChangeSql::default() }));
     }
-    let mut definitions = view.sql_definitions();
+    let mut definitions = SqlDefinitions::clone(&view.sql_definitions());
     if are_definitions_released(&definitions)
         && let Some(declaration) = &mut definitions.declaration
     {

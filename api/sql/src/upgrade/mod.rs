@@ -271,7 +271,12 @@ async fn submit(
     upgrade: UpgradeCommand,
     catalog_revision: u64,
 ) -> Result<u64, Problem> {
-    let UpgradeCommand { mut changes, records, findings } = upgrade;
+    let UpgradeCommand { mut changes, mut records, findings } = upgrade;
+    if let Ok(view) = state.local()
+        && view.catalog_revision() == catalog_revision
+    {
+        view.omit_unchanged_objects(&mut records);
+    }
     let tables: Vec<_> = records.tables.iter().map(|table| &table.collection).collect();
     let policies = findings.iter().map(|(collection, found)| {
         json!({ "collection": collection, "policy": found.policy, "outcome": name_outcome(found) })

@@ -1,5 +1,6 @@
 //! Moves the entries of each table, such as the privileges on its sequences, from the shared record
-//! to the table's own. That is the form of feature level 12.
+//! to the table's own, and gives functions, views, types and sequences their own records. That is
+//! the form of feature level 12.
 //!
 //! Readers accept both forms, so the conversion can stop after any command.
 
@@ -18,24 +19,26 @@ pub(super) fn is_due(view: &StateView) -> bool {
         collection.sql_table.as_ref().is_some_and(|it| has_shared_entries(&collection.name, it))
     };
     view.feature_level() >= FEATURE_LEVEL_12
-        && view.collections().iter().any(|collection| is_unconverted(collection))
+        && (view.has_objects_in_shared_record()
+            || view.collections().iter().any(|collection| is_unconverted(collection)))
 }
 
 /// Plans one command for each table, because a command that locked several could deadlock with a
-/// client's transaction. The last one also removes all their entries from the shared record.
+/// client's transaction. The last command stores the other definitions, without the entries.
 pub(super) fn plan_steps(view: &StateView) -> Result<Vec<UpgradeStep>, Problem> {
     let EntryConversion { tables, definitions } =
         plan_entry_conversion(&stored::read_catalog(view))
             .map_err(|error| convert_error(&error))?;
-    let steps = tables.into_iter().map(|(collection, table)| {
+    let changes = tables.into_iter().map(|(collection, table)| {
         let change = ChangeSqlTable { collection, table: Some(table), requires_empty: false };
-        let records = ChangeSql { tables: vec![change], ..ChangeSql::default() };
-        let command = UpgradeCommand { records, ..UpgradeCommand::default() };
-        UpgradeStep { command, fallbacks: Vec::new() }
+        ChangeSql { tables: vec![change], ..ChangeSql::default() }
     });
-    let mut steps: Vec<_> = steps.collect();
-    if let Some(last) = steps.last_mut() {
-        last.command.records.definitions = Some(definitions);
-    }
-    Ok(steps)
+    let mut changes: Vec<_> = changes.collect();
+    // One command finishes both conversions, so that a new leader sees what remains.
+    let last = ChangeSql { definitions: Some(definitions), ..changes.pop().unwrap_or_default() };
+    let steps = changes.into_iter().chain([last]).map(|records| UpgradeStep {
+        command: UpgradeCommand { records, ..UpgradeCommand::default() },
+        fallbacks: Vec::new(),
+    });
+    Ok(steps.collect())
 }

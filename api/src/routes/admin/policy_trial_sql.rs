@@ -18,7 +18,10 @@ impl SqlPolicies {
     pub(super) fn find(view: &StateView, collection: &str) -> Option<Self> {
         let (declared, translation) = if collection == OBJECTS_COLLECTION {
             let definitions = view.sql_definitions();
-            (definitions.declaration.as_ref()?.file_policies.clone(), definitions.file_translation?)
+            (
+                definitions.declaration.as_ref()?.file_policies.clone(),
+                definitions.file_translation.clone()?,
+            )
         } else {
             let collection = view.collection(collection)?;
             let table = collection.sql_table.as_ref()?;

@@ -20,6 +20,12 @@ impl<T> From<T> for CopyOnWrite<T> {
     }
 }
 
+impl<T> From<Arc<T>> for CopyOnWrite<T> {
+    fn from(shared: Arc<T>) -> Self {
+        Self(shared)
+    }
+}
+
 impl<T> Deref for CopyOnWrite<T> {
     type Target = T;
 

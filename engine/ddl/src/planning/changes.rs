@@ -336,7 +336,7 @@ fn describe_wanted(
         let described = derivation.collections[key].sql_table.as_deref().cloned();
         // Its declaration is partial, and only for the compiled catalog.
         let described = described.map(|record| SqlTableSchema { declaration: None, ..record });
-        let access = old.can_convert_entries().then(|| Box::new(derivation.describe_access(key)));
+        let access = old.has_separate_records().then(|| Box::new(derivation.describe_access(key)));
         let record =
             SqlTableSchema { source, access, ..described.expect("each table has a record") };
         if is_affected(key, table) {
@@ -349,6 +349,10 @@ fn describe_wanted(
     definitions.source = render_definitions(model);
     // The order of triggers and functions means nothing, and must not look like a change.
     definitions.service_triggers.sort();
+    // Separate records are read in the order of their names.
+    if old.has_separate_records() {
+        definitions.composite_types.sort_by(|a, b| (&a.schema, &a.name).cmp(&(&b.schema, &b.name)));
+    }
     check_owner_roles(
         &definitions.owner_roles,
         &old.stored.definitions.owner_roles,

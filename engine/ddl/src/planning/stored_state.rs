@@ -11,7 +11,7 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use aerodb_engine::CollectionsById;
-use aerodb_proto::{Collection, FEATURE_LEVEL_12, SqlDefinitions, SqlTableSchema};
+use aerodb_proto::{FEATURE_LEVEL_12, SqlTableSchema};
 use aerodb_sql::FullName;
 use aerodb_sql::base::SharedMap;
 
@@ -21,7 +21,7 @@ use super::{DefinitionError, StoredCatalog, StoredCollections};
 use crate::commands::dependencies::SharedDependencies;
 use crate::commands::reader::DefinitionReader;
 use crate::derivation::{CatalogDerivation, ModelCompilation};
-use crate::model::{CopyOnWrite, DefinitionModel};
+use crate::model::DefinitionModel;
 
 /// How many catalogs stay cached. The steps of a migration are planned once to check them, and then
 /// again to run them.
@@ -104,8 +104,6 @@ impl LoadedCatalog {
 #[derive(Default)]
 struct CachedDerivations {
     converter: CollectionConverter,
-    /// The collection that holds the shared record, with its last conversion.
-    converted_shared: Option<(Arc<Collection>, CopyOnWrite<SqlDefinitions>)>,
     /// The most recently used catalog comes first.
     loaded: Vec<Arc<LoadedCatalog>>,
     dependencies: SharedDependencies,
@@ -120,17 +118,6 @@ impl PlannerCache {
     /// collection that has not changed since the previous call reuses its conversion.
     pub fn convert_collections(&self, collections: &CollectionsById) -> StoredCollections {
         self.lock().converter.convert(collections)
-    }
-
-    /// Like [`Self::convert_collections`], for the system collection that holds the shared record.
-    pub fn convert_definitions(&self, holder: Arc<Collection>) -> CopyOnWrite<SqlDefinitions> {
-        let mut cached = self.lock();
-        let converted = match cached.converted_shared.take() {
-            Some((source, converted)) if Arc::ptr_eq(&source, &holder) => converted,
-            _ => holder.sql_definitions.as_deref().cloned().unwrap_or_default().into(),
-        };
-        cached.converted_shared = Some((holder, converted.clone()));
-        converted
     }
 }
 
@@ -167,8 +154,8 @@ impl<'s> StoredState<'s> {
         &self.loaded.outdated
     }
 
-    /// Whether the records that a plan writes have their own entries.
-    pub(super) fn can_convert_entries(&self) -> bool {
+    /// Whether each object that a plan writes has a record with all of its own entries.
+    pub(super) fn has_separate_records(&self) -> bool {
         self.stored.feature_level >= FEATURE_LEVEL_12
     }
 

@@ -37,10 +37,10 @@ impl CompiledSchema {
         }
     }
 
-    fn compile(inputs: CollectionsById, definitions: &SqlDefinitions) -> Self {
+    fn compile(inputs: CollectionsById, definitions: &Arc<SqlDefinitions>) -> Self {
         let collections: Vec<_> = inputs.values().cloned().collect();
         let schema = SqlSchema::compile(&collections, definitions, None);
-        Self::new(inputs, Arc::new(definitions.clone()), schema)
+        Self::new(inputs, definitions.clone(), schema)
     }
 
     /// Compiles what differs from this schema, or returns it if nothing does. The leader's pending
@@ -48,7 +48,7 @@ impl CompiledSchema {
     fn update(
         self: &Arc<Self>,
         wanted: &CollectionsById,
-        definitions: &SqlDefinitions,
+        definitions: &Arc<SqlDefinitions>,
     ) -> Arc<Self> {
         let mut inputs = self.inputs.clone();
         let mut change = SchemaChange::default();
@@ -57,16 +57,13 @@ impl CompiledSchema {
             change.removed.push(id);
             change.added.extend(wanted.get(&id).cloned());
         }
-        let stored = if *self.definitions != *definitions {
+        if !Arc::ptr_eq(&self.definitions, definitions) && self.definitions != *definitions {
             change.definitions = Some(definitions);
-            Arc::new(definitions.clone())
         } else if change.removed.is_empty() {
             return self.clone();
-        } else {
-            self.definitions.clone()
-        };
+        }
         let schema = self.schema.update(&change, None);
-        Arc::new(Self::new(inputs, stored, schema))
+        Arc::new(Self::new(inputs, definitions.clone(), schema))
     }
 
     /// The content of `pg_catalog`. Like the schema, it is built once, at its first use.
@@ -122,7 +119,8 @@ impl SchemaCache {
         self.earlier_inputs.remove(&id);
     }
 
-    fn discard_current(&mut self) {
+    /// Records that the definitions outside collections have changed.
+    pub(crate) fn discard_current(&mut self) {
         if let Some(compiled) = self.current.take() {
             self.earlier_inputs = compiled.inputs.clone();
             self.changed = SharedMap::default();
@@ -133,7 +131,7 @@ impl SchemaCache {
     pub(crate) fn load<'c>(
         &self,
         collections: &CollectionsById,
-        definitions: impl FnOnce() -> Option<&'c SqlDefinitions>,
+        definitions: impl FnOnce() -> Option<&'c Arc<SqlDefinitions>>,
     ) -> &Arc<CompiledSchema> {
         self.current.get_or_init(|| {
             let mut inputs = self.earlier_inputs.clone();
@@ -141,7 +139,7 @@ impl SchemaCache {
                 inputs
                     .set(*id, collections.get(id).and_then(|it| extract_inputs(it)).map(Arc::new));
             }
-            let empty = SqlDefinitions::default();
+            let empty = Arc::default();
             let definitions = definitions().unwrap_or(&empty);
             let mut latest = self.latest.lock();
             let compiled = match &*latest {

@@ -11,6 +11,7 @@ pub(crate) mod input;
 mod logins;
 pub(crate) mod migration_history;
 pub(crate) mod named_types;
+mod object_records;
 pub(crate) mod request_use;
 pub(crate) mod row_formats;
 pub(crate) mod row_layout;
@@ -32,6 +33,7 @@ pub use column_differences::{ColumnDifference, ColumnDifferenceKind, compare_col
 pub use cron_jobs::{CRON_JOBS, CRON_JOBS_MAX, CRON_RUNS, CronJob, JobSchedule};
 pub use errors::{SQL_ERROR, from_refusal, to_failure, to_refusal};
 pub use migration_history::{MIGRATION_LEDGER_ID, MIGRATIONS};
+pub(crate) use object_records::ObjectRecords;
 pub use row_layout::{DEFINITIONS_DIFFER, RowLayout};
 pub use schema::{DefinitionProblem, SchemaChange, SqlSchema};
 pub use stored_trigger::StoredTrigger;
@@ -46,7 +48,7 @@ pub use vault::{VAULT_SECRETS, require_vault_key};
 /// The role of the triggers that the auth service fires.
 pub const AUTH_SERVICE_ROLE: &str = "supabase_auth_admin";
 
-/// The system collection whose record holds the SQL definitions, and whose documents hold the last
+/// The system collection whose record holds the SQL settings, and whose documents hold the last
 /// value of each sequence and the state of each materialized view.
 pub const SQL_COLLECTION: &str = "_sql";
 

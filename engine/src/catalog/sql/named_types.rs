@@ -49,11 +49,7 @@ pub(crate) fn add_early_composites<'d>(
     definitions: &'d SqlDefinitions,
     previous: Option<&SqlCatalog>,
 ) -> Vec<&'d SqlCompositeType> {
-    definitions
-        .composite_types
-        .iter()
-        .filter(|it| add_composite(catalog, it, previous).is_err())
-        .collect()
+    add_composites(catalog, definitions.composite_types.iter().collect(), previous)
 }
 
 /// Adds the composite types that had to wait for the tables, and returns their problems.
@@ -62,10 +58,26 @@ pub(crate) fn add_late_composites(
     types: Vec<&SqlCompositeType>,
     previous: Option<&SqlCatalog>,
 ) -> Vec<DefinitionProblem> {
+    let unresolved = add_composites(catalog, types, previous);
     let add = |it: &SqlCompositeType| {
         describe_problem(&it.schema, &it.name, add_composite(catalog, it, previous))
     };
-    types.into_iter().filter_map(add).collect()
+    unresolved.into_iter().filter_map(add).collect()
+}
+
+/// Adds `types`, each after those of them that it contains. Returns the ones that do not resolve.
+fn add_composites<'d>(
+    catalog: &mut SqlCatalog,
+    mut types: Vec<&'d SqlCompositeType>,
+    previous: Option<&SqlCatalog>,
+) -> Vec<&'d SqlCompositeType> {
+    loop {
+        let waiting = types.len();
+        types.retain(|it| add_composite(catalog, it, previous).is_err());
+        if types.len() == waiting {
+            return types;
+        }
+    }
 }
 
 fn add_domain(catalog: &mut SqlCatalog, domain: &SqlDomain) -> SqlResult<()> {

@@ -16,7 +16,7 @@ pub struct CatalogSources<'s> {
     /// The user collections and those of service views, with only the fields that SQL reads.
     pub collections: &'s CollectionsById,
     /// The definitions that belong to no collection.
-    pub definitions: &'s SqlDefinitions,
+    pub definitions: &'s Arc<SqlDefinitions>,
     /// Their compiled form.
     pub schema: &'s Arc<SqlSchema>,
 }

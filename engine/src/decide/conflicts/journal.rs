@@ -153,6 +153,7 @@ impl WriteJournal {
                 }
                 Kind::CreateCollection(_)
                 | Kind::ChangeCollection(_)
+                | Kind::ChangeSqlObjects(_)
                 | Kind::DropCollection(_)
                 | Kind::Identity(_) => self.record_barrier(revision),
                 Kind::CommitHidden(collection) => {

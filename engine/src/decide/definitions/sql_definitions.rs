@@ -1,7 +1,7 @@
 //! Decides `ChangeSql`, which replaces stored SQL definitions. The API has planned the change from
 //! DDL statements; this module checks that the plan is still valid and stores its result.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto::effect::Kind;
 use aerodb_proto::{self as proto, ChangeSql, ChangeSqlTable, Collection, Effect, SqlDefinitions};
@@ -14,7 +14,7 @@ use crate::catalog::column_fields::has_displaced_column;
 use crate::catalog::field_access::name_field;
 use crate::catalog::is_system;
 use crate::catalog::sql::{
-    OBJECTS_COLLECTION, SQL_COLLECTION, SqlSchema, sql_collection, to_refusal,
+    OBJECTS_COLLECTION, ObjectRecords, SQL_COLLECTION, SqlSchema, sql_collection, to_refusal,
 };
 use crate::decide::base::error::{DecideError, collection_not_found};
 use crate::decide::base::{CommitStamp, refusal};
@@ -27,9 +27,11 @@ use crate::query::engine_state::decode_meta;
 use crate::storage::error::Error;
 use crate::storage::state::{self, META, keys};
 
-/// The maximum size of the definitions that belong to no collection. The leader parses those that
-/// change while other writes wait, and each change logs all of them.
-const DEFINITIONS_BYTES_MAX: usize = 4 << 20;
+/// The maximum size of all definitions that belong to no collection. Each node assembles them
+/// again when one changes.
+const DEFINITIONS_BYTES_MAX: usize = 32 << 20;
+/// The maximum size of the record of `_sql`, which each change of those definitions logs.
+const SHARED_RECORD_BYTES_MAX: usize = 4 << 20;
 /// The maximum size of one table's columns, checks, triggers and source.
 const TABLE_BYTES_MAX: usize = 512 << 10;
 /// The further size of typed records, comments and translations. They have their own limit, so that
@@ -141,7 +143,7 @@ pub(in crate::decide) fn change_definitions(
         }
     }
     if let Some(definitions) = &change.definitions {
-        effects.extend(replace_definitions(writer, definitions, &change.recreated_sequences)?);
+        effects.extend(replace_definitions(writer, definitions.clone(), change)?);
     }
     let after = writer.overlay.catalog().sql();
     after.check_against(before).map_err(|error| to_refusal(&error))?;
@@ -344,28 +346,33 @@ pub(in crate::decide) fn has_documents(
 
 fn replace_definitions(
     writer: &mut OverlayWriter<'_>,
-    definitions: &SqlDefinitions,
-    recreated_sequences: &[String],
+    mut shared: SqlDefinitions,
+    change: &ChangeSql,
 ) -> Result<Vec<Effect>, DecideError> {
-    let untyped = SqlDefinitions {
-        declaration: None,
-        identities: Vec::new(),
-        file_translation: None,
-        ..definitions.clone()
-    };
-    let bytes = untyped.encoded_len();
-    check_size("the SQL definitions", bytes, DEFINITIONS_BYTES_MAX)?;
-    check_typed_size(definitions.encoded_len() - bytes)?;
     let overlay = &mut *writer.overlay;
-    let current = overlay.catalog().sql_definitions().cloned().unwrap_or_default();
-    if current == *definitions && recreated_sequences.is_empty() {
+    let recreated_sequences = &change.recreated_sequences;
+    let objects = if let Some(objects) = &change.objects {
+        overlay.require_level(proto::FEATURE_LEVEL_12, "A change of single SQL objects")?;
+        overlay.catalog().sql_objects().apply(objects)
+    } else if overlay.feature_level() >= proto::FEATURE_LEVEL_12 {
+        ObjectRecords::take_from(&mut shared)
+    } else {
+        ObjectRecords::default()
+    };
+    check_shared_size(&shared)?;
+    let current = overlay.catalog().share_sql_definitions().cloned().unwrap_or_default();
+    let stored = overlay.catalog().find_shared_record();
+    if shared == *stored.unwrap_or(&SqlDefinitions::default())
+        && overlay.catalog().sql_objects().describe_change(&objects).is_none()
+        && recreated_sequences.is_empty()
+    {
         return Ok(Vec::new());
     }
-    let access = definitions.declaration.as_deref().and_then(|shared| shared.access.as_ref());
+    let access = shared.declaration.as_deref().and_then(|shared| shared.access.as_ref());
     if access.is_some_and(|it| it.roles.iter().any(|role| role.connection_limit.is_some())) {
         overlay.require_level(proto::FEATURE_LEVEL_12, "CONNECTION LIMIT")?;
     }
-    if !definitions.collations.is_empty() {
+    if !shared.collations.is_empty() {
         overlay.require_level(proto::FEATURE_LEVEL_12, "CREATE COLLATION")?;
     }
     let mut groups = access.into_iter().flat_map(|it| &it.roles).flat_map(|role| &role.groups);
@@ -376,30 +383,53 @@ fn replace_definitions(
     let Some(record) = overlay.catalog().get(SQL_COLLECTION).cloned() else {
         return Err(refusal("internal", "the system collection for SQL is missing").into());
     };
+    let objects = overlay.catalog_mut().replace_sql_objects(objects);
+    let changed = Collection {
+        sql_definitions: Some(Box::new(shared)),
+        sql_objects_version: record.sql_objects_version + u64::from(objects.is_some()),
+        ..Collection::clone(&record)
+    };
+    effects.push(store_record(overlay, changed)?);
+    effects.extend(objects.map(|it| Effect { kind: Some(Kind::ChangeSqlObjects(it)) }));
+    let definitions = overlay.catalog().share_sql_definitions().cloned().unwrap_or_default();
+    check_size("the SQL definitions", definitions.encoded_len(), DEFINITIONS_BYTES_MAX)?;
+
     let list_names = |definitions: &SqlDefinitions| -> BTreeSet<String> {
         definitions.sequences.iter().map(|it| format!("{}.{}", it.schema, it.name)).collect()
     };
     // Delete the last values of dropped sequences, so that a new one with the same name starts
     // over. Staging a missing document has no effect, except that it resets the allocator.
     let before = list_names(&current);
-    for id in before.symmetric_difference(&list_names(definitions)).chain(recreated_sequences) {
+    for id in before.symmetric_difference(&list_names(&definitions)).chain(recreated_sequences) {
         let existing = overlay.document(record.id, id)?;
         if before.contains(id) || (existing.is_none() && overlay.locks.is_transaction()) {
             overlay.stage_document(record.id, id, existing, None);
         }
     }
     if overlay.locks.is_transaction() {
+        let wanted: BTreeMap<_, _> =
+            definitions.sequences.iter().map(|it| ((&it.schema, &it.name), it)).collect();
         for sequence in &current.sequences {
             let id = format!("{}.{}", sequence.schema, sequence.name);
-            if !definitions.sequences.contains(sequence) || recreated_sequences.contains(&id) {
+            let is_kept = wanted.get(&(&sequence.schema, &sequence.name)) == Some(&sequence);
+            if !is_kept || recreated_sequences.contains(&id) {
                 overlay.locks.lock_altered_sequence((record.id, id));
             }
         }
     }
-    let sql_definitions = Some(Box::new(definitions.clone()));
-    effects
-        .push(store_record(overlay, Collection { sql_definitions, ..Collection::clone(&record) })?);
     Ok(effects)
+}
+
+fn check_shared_size(shared: &SqlDefinitions) -> Result<(), proto::Refusal> {
+    let untyped = SqlDefinitions {
+        declaration: None,
+        identities: Vec::new(),
+        file_translation: None,
+        ..shared.clone()
+    };
+    let bytes = untyped.encoded_len();
+    check_size("the shared SQL definitions", bytes, SHARED_RECORD_BYTES_MAX)?;
+    check_typed_size(shared.encoded_len() - bytes)
 }
 
 /// Refuses a new function whose name already means something else under `/rest/v1/rpc`.

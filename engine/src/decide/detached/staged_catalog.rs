@@ -137,7 +137,9 @@ impl StagedCatalog {
             net_effects.extend([Effect { kind: Some(Kind::CreateCollection(record)) }]);
         }
 
+        let objects = overlay.catalog_mut().replace_sql_objects(self.catalog.sql_objects().clone());
         let mut effects = net_effects.into_effects();
+        effects.extend(objects.map(|it| Effect { kind: Some(Kind::ChangeSqlObjects(it)) }));
         effects.extend(transient_drops);
         effects.extend(self.definitions.into_iter().flat_map(|steps| steps.entries));
         Ok(effects)

@@ -3,6 +3,7 @@
 mod constraints;
 mod definitions;
 mod foreign_keys;
+mod object_records;
 mod packed_rows;
 mod predicates;
 mod reading;

@@ -28,6 +28,7 @@ use crate::base::vault_key::VaultKey;
 use crate::catalog::Catalog;
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
+use crate::catalog::sql::ObjectRecords;
 use crate::catalog::sql::errors::unsupported;
 use crate::catalog::sql::{MappedTable, SQL_COLLECTION, SqlSchema};
 use crate::query::index_usage::IndexUsage;
@@ -106,13 +107,25 @@ impl StateView {
     }
 
     /// The stored SQL definitions that belong to no collection.
-    pub fn sql_definitions(&self) -> SqlDefinitions {
-        self.catalog.sql_definitions().cloned().unwrap_or_default()
+    pub fn sql_definitions(&self) -> Arc<SqlDefinitions> {
+        self.catalog.share_sql_definitions().cloned().unwrap_or_default()
     }
 
-    /// The system collection that holds [`Self::sql_definitions`].
-    pub fn sql_collection(&self) -> Option<Arc<Collection>> {
-        self.catalog.get(crate::catalog::sql::SQL_COLLECTION).cloned()
+    /// Removes the objects that `change` leaves as they are in this view, on which it was planned.
+    pub fn omit_unchanged_objects(&self, change: &mut aerodb_proto::ChangeSql) {
+        if let (Some(definitions), None) = (&mut change.definitions, &change.objects)
+            && self.feature_level() >= aerodb_proto::FEATURE_LEVEL_12
+        {
+            let wanted = ObjectRecords::take_from(definitions);
+            let objects = self.catalog.sql_objects().describe_change(&wanted);
+            change.objects = Some(objects.unwrap_or_default());
+        }
+    }
+
+    /// Whether the record of `_sql` has objects that get their own records at feature level 12.
+    pub fn has_objects_in_shared_record(&self) -> bool {
+        let shared = self.catalog.find_shared_record();
+        shared.is_some_and(|it| !ObjectRecords::take_from(&mut it.clone()).is_empty())
     }
 
     /// Whether policies limit any privilege of the custom role `name`.

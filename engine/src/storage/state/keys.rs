@@ -42,6 +42,7 @@ const REVISION_TIME: u8 = b'r';
 const MARKS: u8 = b'm';
 const HIDDEN_UNDO: u8 = b'u';
 const BATCH_PART: u8 = b'P';
+const SQL_OBJECT: u8 = b'q';
 
 fn key(parts: &[&[u8]]) -> Vec<u8> {
     parts.concat()
@@ -288,6 +289,20 @@ pub(crate) fn parse_collection(key: &[u8]) -> Option<u32> {
 
 pub(crate) fn collections() -> (Vec<u8>, Vec<u8>) {
     (vec![COLLECTION], vec![COLLECTION + 1])
+}
+
+/// A [`aerodb_proto::SqlObjectRecord`].
+pub(crate) fn sql_object(object: &[u8]) -> Vec<u8> {
+    key(&[&[SQL_OBJECT], object])
+}
+
+/// The object in a key of [`sql_object`], or `None` for any other key of `meta`.
+pub(crate) fn parse_sql_object(key: &[u8]) -> Option<&[u8]> {
+    key.strip_prefix(&[SQL_OBJECT])
+}
+
+pub(crate) fn sql_objects() -> (Vec<u8>, Vec<u8>) {
+    (vec![SQL_OBJECT], vec![SQL_OBJECT + 1])
 }
 
 /// A dropped collection whose ranges are not deleted yet.

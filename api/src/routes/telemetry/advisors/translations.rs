@@ -19,7 +19,7 @@ pub(super) fn list_findings(view: &StateView) -> Vec<AdvisorFinding> {
         }
     }
     // The policies of `storage.objects`. Findings about definitions outside tables are here too.
-    if let Some(translation) = view.sql_definitions().file_translation {
+    if let Some(translation) = view.sql_definitions().file_translation.clone() {
         let objects = view.system_collection("_objects").unwrap_or_default();
         findings.extend(describe_findings(&objects, &translation));
     }

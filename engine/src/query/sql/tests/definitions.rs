@@ -42,7 +42,7 @@ fn change_is_refused_unless_it_is_current_and_compiles() {
     let mut change = plan_change(&leader, None, &[("c", table(&[("id", "text")], &["id"]))]);
     change.tables[0].requires_empty = true;
     assert_eq!(refuse(&mut leader, change), "55000");
-    assert_eq!(leader.node.view().sql_definitions(), SqlDefinitions::default());
+    assert_eq!(*leader.node.view().sql_definitions(), SqlDefinitions::default());
 
     define(&mut leader, Some(functions(&[ONE, GUARD])), &[("c", guarded())]);
     let change = plan_change(&leader, Some(functions(&[ONE])), &[]);

@@ -110,7 +110,7 @@ pub(super) async fn restore_sequences(
     let tables = collections.iter().filter_map(|name| backup.collection(name)?.sql_table.clone());
     let columns = tables.flat_map(|table| table.columns).filter(|it| !it.expression.is_empty());
     let defaults: Vec<_> = columns.map(|it| CodeFacts::of_expression(&it.expression)).collect();
-    for sequence in backup.sql_definitions().sequences {
+    for sequence in &backup.sql_definitions().sequences {
         let SqlSequence { schema, name, .. } = &sequence;
         let mut known = present["sequences"].as_array().into_iter().flatten();
         // The statements do not name the sequence of a `serial` or identity column.
@@ -122,7 +122,7 @@ pub(super) async fn restore_sequences(
         let Some(last) = serde_json::from_slice::<Value>(&stored.body)?["last"].as_i64() else {
             continue;
         };
-        let body = json!({ "sql": build_advance(&sequence, last) });
+        let body = json!({ "sql": build_advance(sequence, last) });
         client.send(&ApiRequest::post("/admin/sql").json(&body)?).await?;
     }
     Ok(())

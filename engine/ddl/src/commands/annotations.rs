@@ -169,8 +169,9 @@ impl DefinitionReader {
         key: &FullName,
     ) -> SqlResult<bool> {
         // The source of a table with a custom owner includes this clause.
-        self.revalidates_all |= (cursor.is_at("force") || cursor.is_at("no force"))
-            && self.model.find_relation_owner(key).is_some();
+        if cursor.is_at("force") || cursor.is_at("no force") {
+            self.revalidated.insert(key.clone());
+        }
         // `holder` is the part that gets the annotation, or `None` to remove it. `FORCE ROW LEVEL
         // SECURITY` affects only custom owners: `postgres` bypasses policies, as in Supabase.
         let (kind, holder) = if cursor.eat("force row level security") {

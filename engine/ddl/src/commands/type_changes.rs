@@ -6,6 +6,7 @@ use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::reader::DefinitionReader;
 use super::types::report_duplicate_label;
+use crate::model::{ColumnType, list_keys};
 use crate::model::{DefinitionModel, ElementType, ModelColumn, ObjectName};
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::tokens::tokenize;
@@ -133,14 +134,18 @@ impl DefinitionReader {
 impl DefinitionModel {
     /// Updates the columns, domains and fields that have a renamed type or row type.
     pub(super) fn follow_type(&mut self, from: &FullName, to: &FullName) {
-        let columns = self.tables.values_mut().flat_map(|table| &mut table.columns);
-        let types = columns
-            .map(|column| &mut column.column_type)
-            .chain(self.domains.values_mut().flat_map(|it| [&mut it.base, &mut it.base_array]))
-            .chain(self.composite_types.values_mut().flatten().map(|field| &mut field.1));
-        for used in types.filter(|it| it.named() == Some(from)) {
-            used.element = ElementType::Named(to.clone());
+        let follow = |used: &mut ColumnType| {
+            if used.named() == Some(from) {
+                used.element = ElementType::Named(to.clone());
+            }
+        };
+        for key in list_keys(self.list_type_users(from)) {
+            let columns = self.tables.get_mut(&key).into_iter().flat_map(|it| &mut it.columns);
+            columns.for_each(|column| follow(&mut column.column_type));
         }
+        let bases = self.domains.values_mut().flat_map(|it| [&mut it.base, &mut it.base_array]);
+        bases.for_each(follow);
+        self.composite_types.values_mut().flatten().for_each(|field| follow(&mut field.1));
     }
 
     /// Marks the columns of the enum `key` for a rewrite, because rows store the label itself.

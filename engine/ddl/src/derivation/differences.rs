@@ -260,12 +260,9 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
     let mut types = list_different_keys(enums, &after.enums);
     types.extend(list_different_keys(domains, &after.domains));
     types.extend(list_different_keys(composite_types, &after.composite_types));
-    let columns = before.tables.values().flat_map(|table| &table.columns);
-    let mut used_types = columns.filter_map(|column| column.column_type.named());
     // A new type affects no existing table, unless a restored table already uses it.
-    let has_only_new_types = types.is_empty()
-        || !types.iter().any(|key| before.has_type(key))
-            && !used_types.any(|key| types.contains(key));
+    let has_only_new_types =
+        types.iter().all(|key| !before.has_type(key) && before.list_type_users(key).is_empty());
     has_only_new_types
         && has_same_privileges(before, after)
         && *exposed_schemas == after.exposed_schemas

@@ -28,6 +28,8 @@ enum IndexedName {
     ReferencedTable(FullName),
     /// The `creation_order` of its latest foreign key.
     KeyOrder(Reverse<u32>),
+    /// The type of a column, unless it is built in.
+    UsedType(FullName),
     /// The sequence that fills a column.
     UsedSequence(FullName),
     /// A default or a check may name a sequence.
@@ -45,6 +47,8 @@ fn list_table_names(key: &FullName, table: &ModelTable) -> BTreeSet<IndexedName>
         .extend(table.foreign_keys.iter().map(|it| IndexedName::ReferencedTable(it.table.clone())));
     let latest_key = table.foreign_keys.iter().map(|it| it.creation_order).max();
     names.extend(latest_key.map(|order| IndexedName::KeyOrder(Reverse(order))));
+    let types = table.columns.iter().filter_map(|column| column.column_type.named());
+    names.extend(types.cloned().map(IndexedName::UsedType));
     let sequences = table.columns.iter().filter_map(|column| column.source.sequence());
     names.extend(sequences.cloned().map(IndexedName::UsedSequence));
     let checks = table.checks.iter().map(|check| check.expression.as_str());
@@ -214,6 +218,11 @@ impl DefinitionModel {
             ((IndexedName::KeyOrder(Reverse(order)), _), ()) => Some(*order),
             _ => None,
         }
+    }
+
+    /// The tables with a column of the type `key`, or of its array type.
+    pub(crate) fn list_type_users(&self, key: &FullName) -> Vec<(&FullName, &ModelTable)> {
+        self.look_up(IndexedName::UsedType(key.clone()), &self.tables)
     }
 
     /// The tables with a column that `sequence` fills.

@@ -58,6 +58,11 @@ const STATEMENTS: &[&str] = &[
     "alter table $t rename team to $p",
     "alter table $t alter team type bigint",
     "alter table $t alter id type bigint",
+    "alter table $t rename id to $p",
+    "alter table $t add foreign key (id) references $u",
+    "alter table $t set schema $p",
+    "alter function $f rename to $g",
+    "alter view visible rename to $p",
     "alter table $t add foreign key (who) references $u (who) on update cascade",
     "alter table $t add foreign key (who) references auth.users on update cascade",
     "alter table $t owner to editor",
@@ -291,6 +296,38 @@ fn a_changed_column_revalidates_only_the_tables_that_can_use_it() {
     let names: Vec<_> = reader.revalidated.iter().map(|key| key.name.as_str()).collect();
     assert_eq!(names, ["members", "teams"]);
     assert!(!reader.revalidates_all);
+}
+
+#[test]
+fn a_rename_or_a_new_key_type_revalidates_only_the_linked_tables() {
+    let mut stored = StoredCatalog::default();
+    apply(
+        &mut stored,
+        "create table teams (id int primary key);
+         create table budgets (id int primary key references teams);
+         create table costs (id int primary key, budget int references budgets);
+         create table receipts (id int primary key, cost int references costs);
+         create table unrelated (id int primary key)",
+    );
+    for (statement, expected) in [
+        ("alter table teams rename to groups", &["budgets", "groups"][..]),
+        ("alter table teams alter id type bigint", &["budgets", "costs", "teams"]),
+        ("alter table teams force row level security", &["teams"]),
+    ] {
+        let revalidated = run_guarded(|| {
+            let mut reader = StoredState::load(&stored)?.start_reader();
+            reader.origin = Some(0);
+            reader.apply(statement)?;
+            assert!(!reader.revalidates_all, "{statement}");
+            Ok(reader.revalidated)
+        });
+        let names: Vec<_> = revalidated.unwrap().into_iter().map(|key| key.name).collect();
+        assert_eq!(names, expected, "{statement}");
+        assert_fully_derived(
+            &apply_plan(&stored, &try_plan(&stored, statement).unwrap()),
+            statement,
+        );
+    }
 }
 
 #[test]

@@ -126,11 +126,17 @@ impl DefinitionReader {
             from => self.model.identities.rename(&from.clone().into(), &rename.to.clone().into()),
         }
         self.is_stale = true;
-        if let CatalogObject::Column { relation, name } = &rename.to {
-            self.revalidate_column(relation, name);
-            self.revalidated.extend(preserved.iter().map(|it| it.definition.parent.clone()));
-        } else {
-            self.revalidates_all = true;
+        self.revalidated.extend(preserved.iter().map(|it| it.definition.parent.clone()));
+        match &rename.to {
+            CatalogObject::Column { relation, name } => self.revalidate_column(relation, name),
+            CatalogObject::Relation(key) => {
+                self.revalidated.insert(key.clone());
+                self.revalidated.extend(list_keys(self.model.list_referencing(key)));
+                // These can name the relation or its sequences in a string.
+                self.revalidated.extend(list_keys(self.model.list_sequence_callers()));
+            }
+            CatalogObject::Function { .. } => {}
+            CatalogObject::Type(_) | CatalogObject::Label { .. } => self.revalidates_all = true,
         }
         self.restore_meaning(preserved, Some(rename), &format!("renaming {}", rename.from))
     }
@@ -138,12 +144,29 @@ impl DefinitionReader {
     /// Marks the tables that can depend on a renamed or retyped column other than through an
     /// expression. No table can store the row type of another.
     pub(crate) fn revalidate_column(&mut self, relation: &FullName, name: &str) {
-        // The stored form of a primary key passes along chains of foreign keys.
-        if self.model.tables.get(relation).is_none_or(|table| table.is_key_column(name)) {
+        let Some(table) = self.model.tables.get(relation) else {
             self.revalidates_all = true;
-        }
+            return;
+        };
         self.revalidated.insert(relation.clone());
         self.revalidated.extend(list_keys(self.model.list_referencing(relation)));
+        if !table.is_key_column(name) {
+            return;
+        }
+        // The stored form of a primary key passes along chains of foreign keys.
+        let mut visited = BTreeSet::from([relation]);
+        let mut pending = vec![relation];
+        while let Some(target) = pending.pop() {
+            for (key, referrer) in self.model.list_referencing(target) {
+                self.revalidated.insert(key.clone());
+                let keys = referrer.foreign_keys.iter().filter(|it| it.table == *target);
+                if keys.flat_map(|it| &it.columns).any(|it| referrer.is_key_column(it))
+                    && visited.insert(key)
+                {
+                    pending.push(key);
+                }
+            }
+        }
     }
 
     /// Computes both rewrites before the change, while the old names still resolve.

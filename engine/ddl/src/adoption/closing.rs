@@ -214,10 +214,10 @@ pub(super) fn revoke_rows(
     let revoke = |grants: &mut GrantSet| {
         grants.remove_if(|it| is_revoked(&it.role) && operations.contains(&it.privilege))
     };
-    if let Some(view) = model.views.get_mut(key) {
+    if let Some(view) = model.objects.views_mut().get_mut(key) {
         return revoke(&mut view.grants);
     }
-    model.tables.get_mut(key).is_some_and(|table| revoke(&mut table.grants))
+    model.objects.tables_mut().get_mut(key).is_some_and(|table| revoke(&mut table.grants))
 }
 
 /// Denies the functions that `is_named` selects to the roles that `is_revoked` selects.
@@ -269,7 +269,7 @@ impl SkippedStatement<'_> {
                 && (*schema != "auth" || self.named.names.contains(*name))
         });
         let services = services.map(|(schema, name)| FullName::new(schema, name));
-        let tables = lenient.reader.model.tables.keys().cloned().chain(services);
+        let tables = lenient.reader.model.tables().keys().cloned().chain(services);
         tables.filter(|key| self.named.contains(key)).collect()
     }
 
@@ -324,7 +324,7 @@ impl SkippedStatement<'_> {
         lenient.reader.collect_routines();
         let (model, mut doubted) = (&lenient.reader.model, Vec::new());
         if self.has_any(&VIEW_CHANGES) || self.has_any(&["rename to", "set schema"]) {
-            for key in model.views.keys().filter(|key| self.named.contains(key)) {
+            for key in model.views().keys().filter(|key| self.named.contains(key)) {
                 doubted.push((StatementSubject::new(ObjectKind::View, key, ""), String::new()));
             }
         }
@@ -337,7 +337,7 @@ impl SkippedStatement<'_> {
             subject.action = StatementAction::Alter;
         }
         if self.has_any(&NEW_TRIGGERS) && self.tokens.contains("instead") {
-            for key in model.views.keys().filter(|key| self.named.contains(key)) {
+            for key in model.views().keys().filter(|key| self.named.contains(key)) {
                 let subject = StatementSubject::new(ObjectKind::Trigger, key, "");
                 doubted.push((subject, join_tokens(self.tokens)));
             }
@@ -375,7 +375,7 @@ impl SkippedStatement<'_> {
         }
         if is_schema || matches!(scope.objects, "sequences" | "tables") {
             for (_, sequence) in
-                lenient.reader.model.sequences.iter_mut().filter(|it| is_named(it.0))
+                lenient.reader.model.objects.sequences_mut().into_iter().filter(|it| is_named(it.0))
             {
                 sequence.grants.remove_if(|grant| is_revoked(&grant.role));
             }
@@ -384,7 +384,7 @@ impl SkippedStatement<'_> {
             let mut operations = ROW_OPERATIONS.to_vec();
             operations.retain(|operation| is_schema || scope.includes(operation));
             let (model, files) = (&lenient.reader.model, FullName::new("storage", "objects"));
-            let keys = model.tables.keys().chain(model.views.keys()).chain([&files]);
+            let keys = model.tables().keys().chain(model.views().keys()).chain([&files]);
             let keys = keys.chain(model.service_policies.keys());
             for key in keys.filter(|key| is_named(key)).cloned().collect::<Vec<_>>() {
                 if revoke_rows(lenient, &key, &operations, &is_revoked) {
@@ -408,8 +408,8 @@ fn has_unknown_effect(lenient: &LenientReader, part: &SkippedPart) -> bool {
         ) => {
             let (key, model) = (&subject.key, &lenient.reader.model);
             is_app_schema(&key.schema)
-                && !model.tables.contains_key(key)
-                && !model.views.contains_key(key)
+                && !model.tables().contains_key(key)
+                && !model.views().contains_key(key)
         }
         (action, _) => action != StatementAction::Create,
     }
@@ -428,7 +428,7 @@ fn skip_domain_checks(lenient: &mut LenientReader) {
                 .qualified_name()
                 .is_some_and(|it| it.name == domain.name)
         });
-        let typed = model.tables.iter().filter(|(_, table)| {
+        let typed = model.tables().iter().filter(|(_, table)| {
             table.columns.iter().any(|column| column.column_type.named() == Some(domain))
         });
         for table in replaced.map(|it| &it.0.0).chain(typed.map(|it| it.0)) {

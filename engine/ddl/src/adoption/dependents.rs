@@ -68,13 +68,13 @@ fn list_units(lenient: &mut LenientReader) -> Vec<CodeUnit> {
     let mut add = |kind, key: &FullName, name: &str, text: &str| {
         units.push(CodeUnit::read(StatementSubject::new(kind, key, name), text));
     };
-    for (key, view) in &model.views {
+    for (key, view) in model.views() {
         add(ObjectKind::View, key, "", &view.query);
     }
     for (key, policy) in lenient.list_policies() {
         add(ObjectKind::Policy, &key, &policy.name, &render_policy(&policy, &quote_key(&key)));
     }
-    for (key, table) in &model.tables {
+    for (key, table) in model.tables() {
         for check in &table.checks {
             add(ObjectKind::Check, key, &check.name, &format!("check ({})", check.expression));
         }
@@ -189,10 +189,10 @@ fn remove_unit(lenient: &mut LenientReader, unit: &CodeUnit) {
     let (model, subject) = (&mut lenient.reader.model, &unit.subject);
     match subject.kind {
         ObjectKind::View => {
-            model.views.remove(&subject.key);
+            model.objects.views_mut().remove(&subject.key);
         }
         ObjectKind::Check => {
-            if let Some(table) = model.tables.get_mut(&subject.key) {
+            if let Some(table) = model.objects.tables_mut().get_mut(&subject.key) {
                 table.checks.retain(|check| check.name != subject.name);
             }
         }
@@ -216,7 +216,7 @@ fn list_problems(
             ObjectKind::Function | ObjectKind::View => {
                 !matches!(part.subject.action, StatementAction::Grant | StatementAction::Revoke)
             }
-            ObjectKind::Table => !lenient.reader.model.tables.contains_key(&part.subject.key),
+            ObjectKind::Table => !lenient.reader.model.tables().contains_key(&part.subject.key),
             _ => false,
         };
         lost.extend(is_lost.then(|| part.subject.clone()));

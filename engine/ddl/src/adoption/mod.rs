@@ -140,7 +140,7 @@ pub fn plan_adoption(
         !absent.contains(&table.collection)
             && !absent.contains(&format!("{}.{}", table.key.schema, table.key.name))
     });
-    let mut absent: BTreeSet<_> = source.lenient.reader.model.tables.keys().cloned().collect();
+    let mut absent: BTreeSet<_> = source.lenient.reader.model.tables().keys().cloned().collect();
     absent.retain(|key| tables.iter().all(|table| table.key != *key));
     let planner = AdoptionPlanner {
         source,
@@ -236,7 +236,7 @@ impl AdoptionPlanner<'_> {
     }
 
     fn is_sql_table(&self, table: &SourceTable) -> bool {
-        self.lenient.reader.model.tables.contains_key(&table.key)
+        self.lenient.reader.model.tables().contains_key(&table.key)
     }
 
     /// The collections that do not become SQL tables, and whether their IDs are integers.
@@ -263,7 +263,7 @@ impl AdoptionPlanner<'_> {
     /// Leaves out the foreign keys to storage, which allow only null and would refuse the rows.
     fn skip_service_keys(&mut self) {
         let mut skipped = Vec::new();
-        for (key, table) in &mut self.lenient.reader.model.tables {
+        for (key, table) in self.lenient.reader.model.objects.tables_mut() {
             let removed = table.foreign_keys.extract_if(.., |it| is_service_key(it));
             let name =
                 |it: ForeignKey| StatementSubject::new(ObjectKind::Constraint, key, &it.name);
@@ -283,19 +283,19 @@ impl AdoptionPlanner<'_> {
         if self.has_uncertain_grants() {
             revoke_calls(&mut self.lenient, &|_| true, &is_client);
             let reason = "the dump has no grants or PostgREST's settings restrict requests";
-            for key in source.lenient.reader.model.views.keys() {
+            for key in source.lenient.reader.model.views().keys() {
                 self.close(key, &ROW_OPERATIONS, reason);
             }
         }
         // A write through such a view bypasses the privileges and policies of its table.
-        let views = source.lenient.reader.model.views.iter();
+        let views = source.lenient.reader.model.views().iter();
         for (key, _) in views.filter(|it| !it.1.is_invoker && !source.settings.has_all_grants) {
             for operation in WRITE_OPERATIONS {
                 let is_assumed = |role: &str| !source.is_stated(key, role, operation, true);
                 revoke_rows(&mut self.lenient, key, &[operation], &is_assumed);
             }
         }
-        for (key, table) in &source.lenient.reader.model.tables {
+        for (key, table) in source.lenient.reader.model.tables() {
             // The source need not be a Supabase project, so its tables are not opened to everyone.
             let mut operations = Vec::new();
             for operation in
@@ -352,7 +352,9 @@ impl AdoptionPlanner<'_> {
     /// Allows null in the columns that are no longer generated, because dumps lack their values.
     fn relax_plain_columns(&mut self) {
         for StatementSubject { key, name, .. } in self.list_plain_columns() {
-            let Some(table) = self.lenient.reader.model.tables.get_mut(&key) else { continue };
+            let Some(table) = self.lenient.reader.model.objects.tables_mut().get_mut(&key) else {
+                continue;
+            };
             let is_in_key = table.primary_key.contains(&name);
             for column in table.columns.iter_mut().filter(|it| it.name == name) {
                 column.is_not_null &= is_in_key;
@@ -429,7 +431,7 @@ impl AdoptionPlanner<'_> {
         let parts =
             lenient.list_current(ObjectKind::Trigger).chain(lenient.list_current(ObjectKind::Rule));
         let mut views: BTreeSet<FullName> = parts.map(|it| it.subject.key.clone()).collect();
-        views.retain(|key| lenient.reader.model.views.contains_key(key));
+        views.retain(|key| lenient.reader.model.views().contains_key(key));
         for key in views {
             self.close(&key, &WRITE_OPERATIONS, "a trigger or rule of the view is not migrated");
             self.lenient.reader.apply(&format!(
@@ -445,7 +447,7 @@ impl AdoptionPlanner<'_> {
     fn render_script(&mut self, catalog: &StoredCatalog) -> Result<String, DefinitionError> {
         self.lenient.reader.collect_routines();
         let model = &mut self.lenient.reader.model;
-        let policies = model.tables.values_mut().map(|table| &mut table.policies);
+        let policies = model.objects.tables_mut().values_mut().map(|table| &mut table.policies);
         let policies = policies.chain(model.service_policies.values_mut());
         for policies in policies.chain([&mut model.file_policies]) {
             policies.retain(|policy| policy.restrictive || policy.unknown.is_none());
@@ -453,10 +455,10 @@ impl AdoptionPlanner<'_> {
         let model = &*model;
         let shared = SqlDefinitions {
             source: render_definitions(model),
-            ..describe_definitions(model, list_sequences(model, model.sequences.keys()))
+            ..describe_definitions(model, list_sequences(model, model.sequences().keys()))
         };
         let mut contents = vec![("_sql".to_owned(), render_definitions_file(&shared))];
-        for (key, table) in &model.tables {
+        for (key, table) in model.tables() {
             let source = render_table(model, key, table);
             let record = SqlTableSchema { source, ..describe_table(model, key, table) };
             contents.push((model.name_collection(key), render_table_file(&record)));

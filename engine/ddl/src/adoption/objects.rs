@@ -58,7 +58,7 @@ impl SourceDatabase {
     /// including an array of a domain.
     pub fn find_domain(&self, column: &ModelColumn) -> Option<DomainConstraints> {
         let key = column.column_type.named()?;
-        let domain = self.lenient.reader.model.domains.get(key)?;
+        let domain = self.lenient.reader.model.domains().get(key)?;
         let checks = domain
             .checks
             .iter()
@@ -71,7 +71,7 @@ impl SourceDatabase {
 
     /// The views that the reader has accepted. The others are reported as skipped.
     pub fn list_views(&self) -> impl Iterator<Item = SourceView<'_>> {
-        self.lenient.reader.model.views.iter().map(|(key, view)| {
+        self.lenient.reader.model.views().iter().map(|(key, view)| {
             let is_plain = view.columns.is_empty()
                 && !is_skipped(
                     &self.lenient,

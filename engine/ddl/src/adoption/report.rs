@@ -350,7 +350,7 @@ impl AdoptionPlanner<'_> {
         let model = &self.lenient.reader.model;
         let closed = self.closed_writes.iter();
         let closed = closed
-            .filter(|(key, _)| model.tables.contains_key(*key) || !is_app_schema(&key.schema));
+            .filter(|(key, _)| model.tables().contains_key(key) || !is_app_schema(&key.schema));
         let describe = |(key, operations): (&FullName, &Vec<&'static str>)| {
             let text = format!(
                 "a guard is not migrated, so every {} fails, even with the service key",

@@ -52,7 +52,7 @@ impl AdoptionPlanner<'_> {
     pub(super) fn list_id_counters(&self) -> BTreeMap<String, IdCounter> {
         let model = &self.source.lenient.reader.model;
         let counters = self.tables.iter().filter_map(|table| {
-            let id = model.find_integer_id(model.tables.get(&table.key)?)?;
+            let id = model.find_integer_id(model.tables().get(&table.key)?)?;
             let usual = FullName::new(
                 table.key.schema.clone(),
                 format!("{}_{}_seq", table.key.name, id.name),
@@ -75,7 +75,7 @@ impl AdoptionPlanner<'_> {
     /// The generated columns of each SQL table that has any.
     pub(super) fn list_generated_columns(&self) -> BTreeMap<String, Vec<String>> {
         let mut generated = BTreeMap::<_, Vec<_>>::new();
-        for (key, table) in &self.lenient.reader.model.tables {
+        for (key, table) in self.lenient.reader.model.tables() {
             for column in &table.columns {
                 if matches!(column.source, ValueSource::Generated(_)) {
                     generated
@@ -93,9 +93,9 @@ impl AdoptionPlanner<'_> {
         let (model, mut checks) = (&self.lenient.reader.model, Vec::new());
         for table in &self.tables {
             let name = &table.collection;
-            let keys = model.tables.get(&table.key).into_iter().flat_map(|it| &it.foreign_keys);
+            let keys = model.tables().get(&table.key).into_iter().flat_map(|it| &it.foreign_keys);
             for key in keys.filter(|key| is_sql_key(model, key)) {
-                let Some(target) = model.tables.get(&key.table) else { continue };
+                let Some(target) = model.tables().get(&key.table) else { continue };
                 let referenced =
                     if key.referred.is_empty() { &target.primary_key } else { &key.referred };
                 let query = render_key_check(table, key, referenced);

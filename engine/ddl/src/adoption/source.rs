@@ -607,7 +607,8 @@ impl SourceReader {
     fn extend_restrictive_policies(&mut self) {
         let SourceDatabase { settings, lenient, .. } = &mut self.source;
         let model = &mut lenient.reader.model;
-        let policies = model.tables.values_mut().flat_map(|table| &mut table.policies);
+        let policies =
+            model.objects.tables_mut().values_mut().flat_map(|table| &mut table.policies);
         let policies = policies.chain(model.service_policies.values_mut().flatten());
         for policy in policies.chain(&mut model.file_policies).filter(|it| it.restrictive) {
             for caller in CLIENT_ROLES {

@@ -27,10 +27,10 @@ impl SourceCatalog {
         let model = &source.lenient.reader.model;
         let services = SqlSchema::compile(&[], &SqlDefinitions::default(), None);
         let mut catalog = services.catalog().clone();
-        for (FullName { schema, name }, labels) in &model.enums {
+        for (FullName { schema, name }, labels) in model.enums() {
             let _ = catalog.add_enum(schema, name, labels.clone());
         }
-        for (FullName { schema, name }, domain) in &model.domains {
+        for (FullName { schema, name }, domain) in model.domains() {
             let base = resolve_type(&catalog, &describe_type(&domain.base));
             let _ = catalog.add_type(schema, name, base);
         }

@@ -113,7 +113,7 @@ impl SourceDatabase {
     fn complete_model(&self) -> DefinitionModel {
         let accepted = &self.lenient.reader.model;
         let mut model = accepted.clone();
-        for (key, table) in &mut model.tables {
+        for (key, table) in model.objects.tables_mut() {
             table.origin =
                 Some(self.lenient.find_origin(&StatementSubject::new(ObjectKind::Table, key, "")));
             let integer_key = accepted.find_integer_id(table).map(|column| column.name.clone());
@@ -145,7 +145,7 @@ impl SourceDatabase {
                 let mut table = declare_columns(&names);
                 table.origin = Some(part.origin);
                 table.collection = model.choose_collection(key);
-                model.tables.insert(key.clone(), table);
+                model.objects.tables_mut().insert(key.clone(), table);
             }
         }
         model
@@ -172,10 +172,10 @@ impl SourceDatabase {
     /// Lays out the app's tables, followed by those of Supabase's services.
     pub(super) fn list_tables(&self) -> Vec<SourceTable> {
         let mut model = self.complete_model();
-        let declared = model.tables.clone().into_iter().chain(self.list_service_tables());
+        let declared = model.tables().to_vec().into_iter().chain(self.list_service_tables());
         // The rows of a partition are stored in its parent table.
         for (partition, _) in self.statements.iter().filter_map(|it| attached_partition(&it.text)) {
-            model.tables.remove(&partition);
+            model.objects.tables_mut().remove(&partition);
         }
         let row_kinds = list_row_kinds(&model);
         let mut referrers = BTreeMap::new();
@@ -195,7 +195,7 @@ impl SourceDatabase {
                     field.kind = find_kind(&model, &column.column_type, &row_kinds);
                 }
             }
-            if model.tables.contains_key(&key) {
+            if model.tables().contains_key(&key) {
                 add_references(&model, &mut layout, &mut referrers);
             }
             self.add_grants(&mut layout);
@@ -213,7 +213,7 @@ impl SourceDatabase {
         // Unlike the method of the same name, this flag is independent of row-level security.
         access.assumes_grants =
             is_key(key, "storage", "objects") || (key.schema == "public" && has_defaults);
-        let Some(table) = self.lenient.reader.model.tables.get(&*key) else { return };
+        let Some(table) = self.lenient.reader.model.tables().get(&*key) else { return };
         let is_granted = |role: &str, operation: &str| self.is_stated(key, role, operation, true);
         let is_revoked = |role: &str, operation: &str| self.is_stated(key, role, operation, false);
 

@@ -157,11 +157,12 @@ impl SourceTranslator<'_> {
     /// Plans one collection for each of the app's tables.
     fn plan_tables(&self) -> ProjectPlan {
         let mut plan = ProjectPlan::default();
-        let defined = &self.source.lenient.reader.model.tables;
+        let defined = self.source.lenient.reader.model.tables();
         // Notes that belong to no table go to the plan itself.
-        let others = self.omissions.iter().filter(|(key, _)| {
-            !defined.contains_key(*key) && self.source.find_table(key).is_none()
-        });
+        let others = self
+            .omissions
+            .iter()
+            .filter(|(key, _)| !defined.contains_key(key) && self.source.find_table(key).is_none());
         plan.notes.extend(others.map(|(_, note)| note.clone()));
         let tables: Vec<_> =
             self.source.list_app_tables().map(|it| (it, it.describe_collection())).collect();

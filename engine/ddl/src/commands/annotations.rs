@@ -2,7 +2,7 @@
 //! `WITH (fillfactor = 70)`. They are recorded on an object or on a part of it, such as a column,
 //! so that the system catalog reports them as PostgreSQL does.
 //!
-//! They are kept in `model.identities`. An annotation is a list of strings, which is empty for a
+//! They are kept in `model.objects`. An annotation is a list of strings, which is empty for a
 //! flag such as `UNLOGGED`.
 
 use aerodb_sql::catalog::names::find_quoted_body;
@@ -15,8 +15,7 @@ use crate::rendering::settings::TEMPORARY_MARK;
 use crate::syntax::cursor::StatementCursor;
 
 /// The actions of `ALTER TABLE` that restate what every table has.
-const DEFAULT_ACTIONS: [&str; 3] =
-    ["set tablespace pg_default", "set access method heap", "set without oids"];
+const DEFAULT_ACTIONS: [&str; 2] = ["set access method heap", "set without oids"];
 
 /// How a list of options changes those that an object has.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -72,9 +71,10 @@ impl DefinitionReader {
     pub(super) fn touch_record(&mut self, object: &ObjectName) {
         let ObjectName::Relation(key) = object else { return };
         // An owned sequence is stored with its table, and a partition with its parent.
-        let owner = self.model.sequences.get(key).and_then(|sequence| sequence.owner.clone());
+        let owner = self.model.sequences().get(key).and_then(|sequence| sequence.owner.clone());
         let parent = owner.map(|(table, _)| table).or_else(|| self.model.find_parent(key));
-        if let Some(table) = self.model.tables.get_mut(parent.as_ref().unwrap_or(key)) {
+        if let Some(table) = self.model.objects.tables_mut().get_mut(parent.as_ref().unwrap_or(key))
+        {
             // `origin` is the index of the statement that changed the table, or `None` if none has.
             table.origin = self.origin;
         }
@@ -105,12 +105,12 @@ impl DefinitionReader {
                 && has_spelling
                 && values.as_ref().is_some_and(|it| !it.is_empty()));
         if keeps_recorded
-            || self.model.identities.find_annotation(object, &part, kind) == values.as_deref()
+            || self.model.objects.find_annotation(object, &part, kind) == values.as_deref()
         {
             return;
         }
         let annotations =
-            &mut self.model.identities.edit(object).parts.entry(part).or_default().annotations;
+            &mut self.model.objects.edit(object).parts.entry(part).or_default().annotations;
         annotations.remove(&kind);
         annotations.extend(values.map(|values| (kind, values)));
         self.touch_record(object);
@@ -155,7 +155,7 @@ impl DefinitionReader {
         change: OptionChange,
     ) -> SqlResult<()> {
         let object = ObjectName::Relation(key.clone());
-        let known = self.model.identities.find_annotation(&object, &part, AnnotationKind::Options);
+        let known = self.model.objects.find_annotation(&object, &part, AnnotationKind::Options);
         let options = change.apply(&mut list, known.unwrap_or_default())?;
         let options = (!options.is_empty()).then_some(options);
         self.annotate_object(&object, part, AnnotationKind::Options, options);
@@ -190,7 +190,8 @@ impl DefinitionReader {
         } else if cursor.eat("set without cluster") {
             (AnnotationKind::Clustered, None)
         } else {
-            return Ok(cursor.eat_any(&DEFAULT_ACTIONS).is_some());
+            return Ok(cursor.eat_default_tablespace("set tablespace")
+                || cursor.eat_any(&DEFAULT_ACTIONS).is_some());
         };
         self.move_annotation(key, kind, holder);
         Ok(true)
@@ -210,7 +211,7 @@ impl DefinitionReader {
             Some(_) => None,
             None => return Err(cursor.reject("FULL, DEFAULT, NOTHING or USING INDEX")),
         };
-        if let Some(table) = self.model.tables.get_mut(key) {
+        if let Some(table) = self.model.objects.tables_mut().get_mut(key) {
             table.has_full_identity = kind == Some("full");
         }
         self.move_annotation(key, AnnotationKind::ReplicaIdentity, holder);
@@ -248,7 +249,7 @@ impl DefinitionReader {
             let mut path = self.search_path.iter().flatten().map(String::as_str);
             let current = path.find(|schema| self.require_known_schema(schema).is_ok());
             let schema = current.unwrap_or("public").to_owned();
-            self.model.identities.annotate(&object, AnnotationKind::Schemas, vec![schema]);
+            self.model.objects.annotate(&object, AnnotationKind::Schemas, vec![schema]);
         }
         while let Some(option) = cursor.eat_any(&["with", "cascade", "schema", "version"]) {
             let (kind, value) = match option {
@@ -256,7 +257,7 @@ impl DefinitionReader {
                 "version" => (AnnotationKind::Version, read_version(cursor)?),
                 _ => continue,
             };
-            self.model.identities.annotate(&object, kind, vec![value]);
+            self.model.objects.annotate(&object, kind, vec![value]);
         }
         Ok(())
     }
@@ -270,10 +271,10 @@ impl DefinitionReader {
             if self.is_strict() {
                 self.require_known_schema(&schema)?;
             }
-            self.model.identities.annotate(&object, AnnotationKind::Schemas, vec![schema]);
+            self.model.objects.annotate(&object, AnnotationKind::Schemas, vec![schema]);
         } else if cursor.eat("update") {
             let version = if cursor.eat("to") { vec![read_version(cursor)?] } else { Vec::new() };
-            self.model.identities.annotate(&object, AnnotationKind::Version, version);
+            self.model.objects.annotate(&object, AnnotationKind::Version, version);
         }
         cursor.take_until(&[]);
         Ok(())
@@ -295,7 +296,7 @@ impl DefinitionReader {
         let created = catalog.functions().find(|function| function.source() == truncated);
         let object = created.map(|function| ObjectName::from(catalog.identify_function(function)));
         if let Some(object) = object {
-            self.model.identities.annotate(&object, AnnotationKind::WrittenBody, bodies);
+            self.model.objects.annotate(&object, AnnotationKind::WrittenBody, bodies);
         }
         Ok(())
     }

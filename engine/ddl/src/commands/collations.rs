@@ -98,7 +98,7 @@ impl DefinitionReader {
             return self
                 .fail_unless(is_optional, SqlError::new(sqlstate::DUPLICATE_OBJECT, message));
         }
-        self.model.collations.insert(key, collation);
+        self.model.objects.collations_mut().insert(key, collation);
         self.is_stale = true;
         Ok(())
     }
@@ -122,7 +122,7 @@ impl DefinitionReader {
     /// Reads what follows `ALTER COLLATION`. It accepts only the `OWNER TO` of a dump.
     pub(super) fn alter_collation(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let key = cursor.read_key()?;
-        if !self.model.collations.contains_key(&key) {
+        if !self.model.collations().contains_key(&key) {
             return Err(report_missing_collation(&key));
         }
         read_owner(cursor)
@@ -135,7 +135,7 @@ impl DefinitionReader {
         is_optional: bool,
         cascades: bool,
     ) -> SqlResult<()> {
-        if !self.model.collations.contains_key(key) {
+        if !self.model.collations().contains_key(key) {
             return self.fail_unless(is_optional, report_missing_collation(key));
         }
         let subject = format!("collation {}", describe_key(key));
@@ -145,7 +145,7 @@ impl DefinitionReader {
         let mut dependents = Vec::new();
         let mut columns = Vec::new();
         let mut indexes = Vec::new();
-        for (name, table) in &self.model.tables {
+        for (name, table) in self.model.tables() {
             for column in &table.columns {
                 if column.collation.as_named().is_some_and(|it| it.key == *key) {
                     dependents.push(format!(
@@ -175,7 +175,7 @@ impl DefinitionReader {
             kind != DefinitionKind::Function && names_collation(source, key)
         });
         self.report_dependents(&subject, users.iter().map(|it| it.describe()).collect(), false)?;
-        self.model.collations.remove(key);
+        self.model.objects.collations_mut().remove(key);
         self.is_stale = true;
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! `COMMENT ON`.
 //!
 //! A comment belongs to a *part* of an object: a column, constraint, index, policy or trigger, or
-//! `ObjectPart::WHOLE` for the object itself. `model.identities` holds the OID and the comment of
+//! `ObjectPart::WHOLE` for the object itself. `model.objects` holds the OID and the comment of
 //! each part.
 
 use std::collections::BTreeMap;
@@ -51,8 +51,7 @@ impl DefinitionReader {
         }
         match self.read_comment_target(&mut target_cursor)? {
             Some((object, part)) if self.can_store_comment(&object, &part)? => {
-                self.model.identities.edit(&object).parts.entry(part).or_default().comment =
-                    comment;
+                self.model.objects.edit(&object).parts.entry(part).or_default().comment = comment;
                 // A table's comments are stored with the table, so mark it as changed.
                 self.touch_record(&object);
             }
@@ -200,7 +199,7 @@ impl DefinitionReader {
             (FullName::new("public", table), column)
         };
         let is_missing =
-            self.model.tables.get(&key).is_some_and(|it| it.find_column(&column).is_none());
+            self.model.tables().get(&key).is_some_and(|it| it.find_column(&column).is_none());
         // Earlier releases ignored comments, so existing project files can comment on columns that
         // no longer exist. Those files must stay valid.
         if is_missing && !self.is_reading_files {
@@ -288,12 +287,12 @@ impl DefinitionReader {
     /// Changing the type of a column recreates the indexes and constraints that use it. PostgreSQL
     /// restores their comments, but not those of their copies in partitions.
     pub(super) fn forget_partition_comments(&mut self, retyped: &FullName, column: &str) {
-        let indexes = self.model.tables.get(retyped).map(ModelTable::list_declared_indexes);
+        let indexes = self.model.tables().get(retyped).map(ModelTable::list_declared_indexes);
         let is_in_primary_key =
             indexes.iter().flatten().any(|index| index.is_primary && is_built_on(index, column));
         let mut recreated = Vec::new();
         let mut tables = BTreeMap::from_iter(self.model.list_referencing(retyped));
-        tables.extend(self.model.tables.get_key_value(retyped));
+        tables.extend(self.model.tables().get_key_value(retyped));
         for (key, table) in tables {
             for partition in table.list_partitions() {
                 let referring = table.foreign_keys.iter().filter(|it| {
@@ -312,8 +311,8 @@ impl DefinitionReader {
         for (object, name) in recreated {
             for kind in [PartKind::Index, PartKind::Constraint] {
                 let part = ObjectPart::new(kind, &name);
-                if self.model.identities.find_comment(&object, &part).is_some() {
-                    self.model.identities.edit(&object).parts.remove(&part);
+                if self.model.objects.find_comment(&object, &part).is_some() {
+                    self.model.objects.edit(&object).parts.remove(&part);
                     self.touch_record(&object);
                 }
             }

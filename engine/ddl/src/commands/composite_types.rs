@@ -20,7 +20,7 @@ impl DefinitionModel {
         while let Some(key) = pending.pop() {
             if found.insert(key) {
                 pending.extend(
-                    self.composite_types
+                    self.composite_types()
                         .get(key)
                         .into_iter()
                         .flatten()
@@ -33,7 +33,7 @@ impl DefinitionModel {
 
     /// Whether the composite type of some column is or contains the type `key`.
     pub(super) fn is_stored_in_composite(&self, key: &FullName) -> bool {
-        let types = self.tables.values().flat_map(|it| &it.columns).map(|it| &it.column_type);
+        let types = self.tables().values().flat_map(|it| &it.columns).map(|it| &it.column_type);
         let stored: BTreeSet<_> = types
             .filter(|it| self.is_composite(it))
             .filter_map(|it| self.resolve_type(it).named())
@@ -53,13 +53,13 @@ impl DefinitionModel {
                 None => from == to,
                 Some(keys) if !seen.insert(keys) => true,
                 Some((from, to)) => {
-                    match old.composite_types.get(from).zip(self.composite_types.get(to)) {
+                    match old.composite_types().get(from).zip(self.composite_types().get(to)) {
                         Some((before, after)) => {
                             let mut pairs = before.iter().zip(after);
                             pending.extend(pairs.clone().map(|(a, b)| (&a.1, &b.1)));
                             before.len() <= after.len() && pairs.all(|(a, b)| a.0 == b.0)
                         }
-                        None => old.enums.get(from).zip(self.enums.get(to)).is_some_and(
+                        None => old.enums().get(from).zip(self.enums().get(to)).is_some_and(
                             |(before, after)| {
                                 BTreeSet::from_iter(before).is_subset(&after.iter().collect())
                             },
@@ -120,7 +120,7 @@ impl DefinitionReader {
     }
 
     fn change_field(&mut self, cursor: &mut StatementCursor<'_>, key: &FullName) -> SqlResult<()> {
-        let mut fields = self.model.composite_types.get(key).cloned().unwrap_or_default();
+        let mut fields = self.model.composite_types().get(key).cloned().unwrap_or_default();
         let actions = ["add attribute", "drop attribute", "alter attribute", "rename attribute"];
         match cursor.eat_any(&actions) {
             Some("add attribute") => {
@@ -185,11 +185,12 @@ impl DefinitionReader {
             return Err(refuse("a composite type without fields", "Drop the type."));
         }
         // Only an existing type can be among the types of its own fields.
-        let is_changed = self.model.composite_types.insert(key.clone(), fields).is_some();
+        let is_changed =
+            self.model.objects.composite_types_mut().insert(key.clone(), fields).is_some();
         self.is_stale = true;
         if is_changed {
-            self.spend(self.model.composite_types.len())?;
-            if self.model.order_composite_types().len() < self.model.composite_types.len() {
+            self.spend(self.model.composite_types().len())?;
+            if self.model.order_composite_types().len() < self.model.composite_types().len() {
                 let message = format!("type {} cannot contain itself", describe_key(&key));
                 return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, message));
             }
@@ -200,7 +201,7 @@ impl DefinitionReader {
     /// Removes the fields that have a dropped type, and describes them.
     pub(super) fn remove_typed_fields(&mut self, dropped: &FullName) -> Vec<String> {
         let mut removed = Vec::new();
-        for (key, fields) in &mut self.model.composite_types {
+        for (key, fields) in self.model.objects.composite_types_mut() {
             let typed = fields.extract_if(.., |field| field.1.named() == Some(dropped));
             removed
                 .extend(typed.map(|it| format!("column {} of composite type {}", it.0, key.name)));

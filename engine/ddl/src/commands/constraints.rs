@@ -249,7 +249,7 @@ impl DefinitionReader {
         };
         let mut clauses = IndexClauses::default();
         clauses.read_options(cursor)?;
-        let known = self.model.tables.get(key).into_iter().flat_map(|table| &table.columns);
+        let known = self.model.tables().get(key).into_iter().flat_map(|table| &table.columns);
         let ignores_case = known
             .filter(|it| columns.contains(&it.name))
             .any(|it| render_type(self.model.resolve_type(&it.column_type)) == "citext");
@@ -283,11 +283,11 @@ impl DefinitionReader {
 
     /// As in PostgreSQL, a new table's unique constraint that repeats the primary key is omitted.
     pub(super) fn remove_repeated_keys(&mut self, key: &FullName) -> SqlResult<()> {
-        let Some(table) = self.model.tables.get(key) else { return Ok(()) };
+        let Some(table) = self.model.tables().get(key) else { return Ok(()) };
         let object = ObjectName::Relation(key.clone());
         let find_included = |index: &str| {
             let part = ObjectPart::new(PartKind::Index, index);
-            self.model.identities.find_annotation(&object, &part, AnnotationKind::IncludedColumns)
+            self.model.objects.find_annotation(&object, &part, AnnotationKind::IncludedColumns)
         };
         let mut repeated = Vec::new();
         for index in table.indexes.iter().filter(|it| it.is_unique && it.is_constraint) {
@@ -379,7 +379,7 @@ impl DefinitionReader {
     ) -> String {
         choose_name(&table.name, columns, label, |name| {
             self.model.has_relation(&FullName::new(table.schema.clone(), name))
-                || self.model.tables.get(table).is_some_and(|it| it.has_constraint(name))
+                || self.model.tables().get(table).is_some_and(|it| it.has_constraint(name))
         })
     }
 
@@ -398,7 +398,7 @@ impl DefinitionReader {
         let referred = cursor.is_at("(").then(|| cursor.read_group(read_key_column));
         // No columns stand for the primary key. If an index implements that, they must be named.
         let referred = referred.transpose()?.unwrap_or_else(|| {
-            let indexes = self.model.tables.get(&target).into_iter().flat_map(|it| &it.indexes);
+            let indexes = self.model.tables().get(&target).into_iter().flat_map(|it| &it.indexes);
             let keys = indexes.filter(|it| it.is_primary).flat_map(|it| &it.keys);
             keys.map(|it| it.source.clone()).collect()
         });
@@ -543,7 +543,7 @@ impl DefinitionReader {
             return Ok(());
         }
         let owner = self.model.find_indexed_table(key).cloned();
-        let table = owner.as_ref().and_then(|owner| self.model.tables.get_mut(owner));
+        let table = owner.as_ref().and_then(|owner| self.model.objects.tables_mut().get_mut(owner));
         let Some((owner, table)) = owner.zip(table) else {
             let mut error = report_missing_relation(key);
             error.code = sqlstate::UNDEFINED_OBJECT;
@@ -618,7 +618,7 @@ impl DefinitionReader {
             let target = cursor.read_key()?;
             let key = self.model.find_indexed_table(&target).unwrap_or(&target).clone();
             let name = target.name;
-            if let Some(table) = self.model.tables.get_mut(&key) {
+            if let Some(table) = self.model.objects.tables_mut().get_mut(&key) {
                 table.is_reindexed |= key.name == name;
                 for index in
                     table.indexes.iter_mut().filter(|it| key.name == name || it.name == name)

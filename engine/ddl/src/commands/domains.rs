@@ -61,7 +61,7 @@ impl DefinitionReader {
         if !self.model.has_type(&key) {
             return Err(report_missing_type(&key));
         }
-        let Some(mut domain) = self.model.domains.get(&key).cloned() else {
+        let Some(mut domain) = self.model.domains().get(&key).cloned() else {
             let message = format!("{} is not a domain", describe_key(&key));
             return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message));
         };
@@ -103,7 +103,7 @@ impl DefinitionReader {
             cursor.expect("to")?;
             let name = domain.read_unused_name(cursor, &key)?;
             let object = ObjectName::Type(key.clone());
-            self.model.identities.rename_part(
+            self.model.objects.rename_part(
                 &object,
                 PartKind::Constraint,
                 &domain.checks[position].name,
@@ -119,7 +119,7 @@ impl DefinitionReader {
         } else {
             return self.change_type(cursor, &key);
         }
-        self.model.domains.insert(key, domain);
+        self.model.objects.domains_mut().insert(key, domain);
 
         // Recompile the catalog and validate all tables again, because any of them may use the
         // domain.

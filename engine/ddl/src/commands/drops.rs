@@ -124,7 +124,7 @@ impl DefinitionReader {
     ) -> Vec<String> {
         let mut removed = Vec::new();
         for key in &list_keys(self.model.list_referencing(target)) {
-            let Some(table) = self.model.tables.get_mut(key) else { continue };
+            let Some(table) = self.model.objects.tables_mut().get_mut(key) else { continue };
             let dependents =
                 table.foreign_keys.extract_if(.., |it| it.table == *target && is_dependent(it));
             removed.extend(
@@ -179,23 +179,21 @@ impl DefinitionReader {
         cascades: bool,
     ) -> SqlResult<Vec<String>> {
         let mut dependents = Vec::new();
-        let sequences = self.model.sequences.clone();
+        let before = self.model.objects.clone();
         for object in objects {
             match object {
                 CatalogObject::Relation(key) => self.remove_relation(key)?,
                 CatalogObject::Type(key) => {
-                    self.model.enums.remove(key);
-                    self.model.domains.remove(key);
-                    self.model.composite_types.remove(key);
+                    self.model.objects.remove(&ObjectName::Type(key.clone()));
                     self.revalidates_all = true;
                 }
                 CatalogObject::Column { relation, name }
-                    if self.model.tables.contains_key(relation) =>
+                    if self.model.tables().contains_key(relation) =>
                 {
                     dependents.extend(self.remove_column(relation, name, cascades)?)
                 }
                 CatalogObject::Function { .. } => {
-                    self.model.identities.remove(&ObjectName::from(object.clone()));
+                    self.model.objects.remove(&ObjectName::from(object.clone()));
                     continue;
                 }
                 _ => continue,
@@ -210,7 +208,7 @@ impl DefinitionReader {
             }
         }
         // Another table can use the sequence of a `serial` column, as after `LIKE`.
-        let dropped = sequences.list_differences(&self.model.sequences, PartialEq::eq);
+        let dropped = before.sequences().list_changed(self.model.sequences());
         let dropped: Vec<FullName> = dropped.into_iter().cloned().collect();
         for key in &dropped {
             dependents.extend(self.remove_sequence_defaults(key));
@@ -219,16 +217,16 @@ impl DefinitionReader {
     }
 
     fn remove_relation(&mut self, key: &FullName) -> SqlResult<()> {
-        // In a schema such as `extensions`, the name would afterwards pass for a built-in table.
-        self.model.identities.remove(&ObjectName::Relation(key.clone()));
-        if self.model.views.remove(key).is_some() {
+        let is_view = self.model.views().contains_key(key);
+        let query_view = self.model.find_query_view(key);
+        let collection = self.model.name_collection(key);
+        self.model.objects.remove(&ObjectName::Relation(key.clone()));
+        if is_view {
             return self.remove_view_triggers(key);
         }
-        if let Some(view) = self.model.find_query_view(key) {
-            self.model.views.remove(&view);
+        if let Some(view) = query_view {
+            self.model.objects.remove(&ObjectName::Relation(view));
         }
-        let collection = self.model.name_collection(key);
-        self.model.tables.remove(key);
         self.model.triggers.remove(&collection);
         self.drop_owned_sequences(key, None);
         Ok(())
@@ -251,7 +249,7 @@ impl DefinitionReader {
         name: &str,
         cascades: bool,
     ) -> SqlResult<()> {
-        let Some(table) = self.model.tables.get(key).cloned() else { return Ok(()) };
+        let Some(table) = self.model.tables().get(key).cloned() else { return Ok(()) };
         self.spend(table.columns.len())?;
         let dependents = self.remove_references(key, |it| {
             !it.referred.is_empty() && !is_unique(&table, &it.referred)
@@ -292,7 +290,7 @@ impl DefinitionReader {
         self.spend(1)?;
         let dependents = self.remove_references(key, |it| it.referred.iter().any(|it| it == name));
         let object = ObjectName::Relation(key.clone());
-        let identities = &mut self.model.identities;
+        let identities = &mut self.model.objects;
         identities.edit(&object).parts.remove(&ObjectPart::new(PartKind::Column, name));
         identities.edit_memberships(&object, |all| all.retain(|it| !it.uses_column(name)));
         let table = self.edit_table(key, USE_COLLECTION_API)?;
@@ -321,16 +319,16 @@ impl DefinitionReader {
 
     /// Removes a dropped schema from the publications and extensions that name it.
     fn remove_schema_annotations(&mut self, schema: &str) {
-        let before = self.model.identities.clone();
+        let before = self.model.objects.clone();
         // The record of `public` outlives a drop, but its default privileges do not.
         let own = ObjectName::Schema(schema.to_owned());
         if !before.list_values(&own, AnnotationKind::TypePrivileges).is_empty() {
-            self.model.identities.annotate(&own, AnnotationKind::TypePrivileges, Vec::new());
+            self.model.objects.annotate(&own, AnnotationKind::TypePrivileges, Vec::new());
         }
         for object in before.list_annotated(AnnotationKind::Schemas) {
             let mut schemas = before.list_values(object, AnnotationKind::Schemas).to_vec();
             schemas.retain(|name| name != schema);
-            self.model.identities.annotate(object, AnnotationKind::Schemas, schemas);
+            self.model.objects.annotate(object, AnnotationKind::Schemas, schemas);
         }
     }
 
@@ -357,12 +355,12 @@ impl DefinitionReader {
         let select = |keys: Vec<&FullName>| -> Vec<FullName> {
             keys.into_iter().filter(|key| key.schema == name).cloned().collect()
         };
-        let tables = select(model.tables.keys().collect());
-        let sequences = select(model.sequences.keys().collect());
-        let types = model.composite_types.keys().chain(model.domains.keys());
-        let types = select(types.chain(model.enums.keys()).collect());
-        let views = select(model.views.keys().collect());
-        let collations = select(model.collations.keys().collect());
+        let tables = select(model.tables().keys().collect());
+        let sequences = select(model.sequences().keys().collect());
+        let types = model.composite_types().keys().chain(model.domains().keys());
+        let types = select(types.chain(model.enums().keys()).collect());
+        let views = select(model.views().keys().collect());
+        let collations = select(model.collations().keys().collect());
         let objects = tables.iter().chain(&views).chain(&sequences).chain(&types);
         let objects = objects.chain(&collations).map(describe_key);
         let dependents = objects.chain(functions.iter().cloned()).collect();
@@ -370,7 +368,7 @@ impl DefinitionReader {
         // The policies are dropped anyway. Removing them first keeps an invalid one from blocking
         // the drop of a function that it may call.
         for key in &tables {
-            if let Some(table) = self.model.tables.get_mut(key) {
+            if let Some(table) = self.model.objects.tables_mut().get_mut(key) {
                 table.policies.clear();
             }
         }
@@ -381,7 +379,7 @@ impl DefinitionReader {
         // A materialized view may have been dropped with a view or function.
         self.drop_tables(&tables, true, true)?;
         for key in &sequences {
-            if self.model.sequences.contains_key(key) {
+            if self.model.sequences().contains_key(key) {
                 self.drop_sequence(key, false, true)?;
             }
         }

@@ -39,11 +39,11 @@ impl TableCreation {
     /// Adds the commands for the parts of the table, once `model` has it.
     pub(super) fn add_subcommands(&mut self, model: &DefinitionModel, copies: &[CopiedParts]) {
         let key = &self.table;
-        let Some(table) = model.tables.get(key) else { return };
+        let Some(table) = model.tables().get(key) else { return };
         let mut sequences: Vec<_> =
             table.columns.iter().filter_map(|column| column.source.sequence()).collect();
         sequences.retain(|name| {
-            let owner = model.sequences.get(*name).and_then(|sequence| sequence.owner.as_ref());
+            let owner = model.sequences().get(name).and_then(|sequence| sequence.owner.as_ref());
             owner.is_some_and(|(owning_table, _)| owning_table == key)
         });
         let mut indexes = Vec::new();

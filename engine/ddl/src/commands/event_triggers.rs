@@ -115,7 +115,7 @@ impl DefinitionReader {
             let former =
                 std::mem::replace(&mut self.model.event_triggers[position].name, name.clone());
             self.model
-                .identities
+                .objects
                 .rename(&ObjectName::EventTrigger(former), &ObjectName::EventTrigger(name));
             self.model.event_triggers.sort_by(|left, right| left.name.cmp(&right.name));
         } else {
@@ -236,7 +236,7 @@ impl DefinitionReader {
         let result = copy.run_event_function(function, &creation);
         self.units = copy.units;
         result?;
-        Ok(copy.model.tables.get(&creation.table).is_some_and(|table| table.has_row_security))
+        Ok(copy.model.tables().get(&creation.table).is_some_and(|table| table.has_row_security))
     }
 
     fn run_event_function(

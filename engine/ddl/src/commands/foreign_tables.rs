@@ -70,7 +70,7 @@ impl DefinitionReader {
 
     fn has_foreign_tables(&self) -> bool {
         let mut calls =
-            self.model.views.values().flat_map(|view| CodeFacts::of_script(&view.query).calls);
+            self.model.views().values().flat_map(|view| CodeFacts::of_script(&view.query).calls);
         calls.any(|call| call.to_string() == REFUSE_FUNCTION)
     }
 
@@ -87,19 +87,19 @@ impl DefinitionReader {
             let object = identify(name);
             if verb == "create" {
                 // This creates the entry, which is all that represents a server or wrapper.
-                self.model.identities.edit(&object);
+                self.model.objects.edit(&object);
                 cursor.tokens.take_until(&["foreign"]);
                 if cursor.eat("foreign data wrapper") {
                     self.set_wrapper(&object, cursor.read_name()?);
                 }
             } else if verb == "drop" {
                 for dropped in self.list_servers(&object).into_iter().chain([object]) {
-                    self.model.identities.remove(&dropped);
+                    self.model.objects.remove(&dropped);
                 }
             } else if cursor.eat("rename to") {
                 let renamed = cursor.read_name()?;
-                self.model.identities.edit(&object);
-                self.model.identities.rename(&object, &identify(renamed.clone()));
+                self.model.objects.edit(&object);
+                self.model.objects.rename(&object, &identify(renamed.clone()));
                 for server in self.list_servers(&object) {
                     self.set_wrapper(&server, renamed.clone());
                 }
@@ -110,14 +110,14 @@ impl DefinitionReader {
 
     /// Records the wrapper of `server`. An unknown one is added, as an extension may provide it.
     fn set_wrapper(&mut self, server: &ObjectName, wrapper: String) {
-        self.model.identities.edit(&ObjectName::ForeignWrapper(wrapper.clone()));
-        self.model.identities.annotate(server, AnnotationKind::Wrapper, vec![wrapper]);
+        self.model.objects.edit(&ObjectName::ForeignWrapper(wrapper.clone()));
+        self.model.objects.annotate(server, AnnotationKind::Wrapper, vec![wrapper]);
     }
 
     /// The servers that use `object`, if it is a wrapper.
     fn list_servers(&self, object: &ObjectName) -> Vec<ObjectName> {
         let ObjectName::ForeignWrapper(name) = object else { return Vec::new() };
-        let identities = &self.model.identities;
+        let identities = &self.model.objects;
         let uses_wrapper = |server: &&ObjectName| {
             identities
                 .find_annotation(server, &ObjectPart::WHOLE, AnnotationKind::Wrapper)

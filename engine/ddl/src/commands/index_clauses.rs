@@ -52,7 +52,7 @@ impl<'c> IndexClauses<'c> {
         let written = if cursor.eat("collate") { Some(cursor.read_key()?) } else { None };
         let collation = match written.as_ref().map(|key| (key, model.find_collation(key))) {
             Some((_, Some(ColumnCollation::Named(named)))) => Some(named),
-            Some((key, None)) if model.collations.keys().any(|it| it.name == key.name) => {
+            Some((key, None)) if model.collations().keys().any(|it| it.name == key.name) => {
                 return Err(report_missing_collation(key));
             }
             _ => None,
@@ -94,7 +94,8 @@ impl<'c> IndexClauses<'c> {
             self.options = Some(*cursor);
             cursor.take_group()?;
         }
-        cursor.eat_any(&["tablespace pg_default", "using index tablespace pg_default"]);
+        cursor.eat_default_tablespace("tablespace");
+        cursor.eat_default_tablespace("using index tablespace");
         Ok(())
     }
 }
@@ -108,7 +109,7 @@ impl DefinitionReader {
         clauses: IndexClauses<'_>,
     ) -> SqlResult<()> {
         // A key does not store a built-in collation with which it overrides that of its column.
-        if let Some(declared) = self.model.tables.get(table)
+        if let Some(declared) = self.model.tables().get(table)
             && let Some(index) = declared.indexes.iter().find(|it| it.name == name)
             && index.restricts_rows()
             && index.keys.iter().zip(clauses.key_options.iter().step_by(3)).any(|(key, written)| {

@@ -31,13 +31,13 @@ impl DefinitionReader {
 
     pub(super) fn drop_inert_part(&mut self, relation: &FullName, part: &ObjectPart) {
         let object = ObjectName::Relation(relation.clone());
-        self.model.identities.edit(&object).parts.remove(part);
+        self.model.objects.edit(&object).parts.remove(part);
         self.touch_record(&object);
     }
 
     pub(super) fn rename_inert_part(&mut self, relation: FullName, part: &ObjectPart, to: &str) {
         let object = ObjectName::Relation(relation);
-        self.model.identities.rename_part(&object, part.kind, &part.name, to);
+        self.model.objects.rename_part(&object, part.kind, &part.name, to);
         self.touch_record(&object);
     }
 
@@ -184,7 +184,7 @@ impl DefinitionReader {
         let Some((partition, child_part)) = self.model.find_inert_index(child) else { return };
         let Some(table) = self.model.find_parent(&partition) else { return };
         self.drop_inert_part(&partition, &child_part);
-        let identity = self.model.identities.edit(&ObjectName::Relation(table));
+        let identity = self.model.objects.edit(&ObjectName::Relation(table));
         let index =
             identity.parts.entry(ObjectPart::new(PartKind::Index, parent_index)).or_default();
         let attached = index.annotations.entry(AnnotationKind::AttachedIndexes).or_default();
@@ -219,7 +219,7 @@ impl DefinitionReader {
         for index in former.indexes.iter().filter(|index| !index.is_constraint) {
             self.add_inert_part(partition, InertPart::from_index(index));
         }
-        let indexes = self.model.tables.get(parent).map(ModelTable::list_declared_indexes);
+        let indexes = self.model.tables().get(parent).map(ModelTable::list_declared_indexes);
         for index in indexes.unwrap_or_default() {
             self.attach_equivalent_index(partition, &index);
         }

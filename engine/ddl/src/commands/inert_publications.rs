@@ -35,7 +35,7 @@ impl DefinitionReader {
         }
         self.declare_publication(name);
         if cursor.eat("for all tables") {
-            self.model.identities.annotate(&object, AnnotationKind::AllTables, Vec::new());
+            self.model.objects.annotate(&object, AnnotationKind::AllTables, Vec::new());
         } else if cursor.eat("for") {
             self.read_publication_members(cursor, name, MemberChange::Add)?;
         }
@@ -66,7 +66,7 @@ impl DefinitionReader {
     /// Removes the annotations and the comment of a dropped publication.
     pub(super) fn forget_publication(&mut self, name: String) {
         self.empty_publication(&name);
-        self.model.identities.remove(&ObjectName::Publication(name));
+        self.model.objects.remove(&ObjectName::Publication(name));
     }
 
     fn declare_publication(&mut self, name: &str) {
@@ -79,18 +79,18 @@ impl DefinitionReader {
 
     /// Records a publication as having no tables and schemas.
     fn empty_publication(&mut self, name: &str) {
-        let objects: Vec<_> = self.model.identities.names().cloned().collect();
+        let objects: Vec<_> = self.model.objects.names().cloned().collect();
         for table in &objects {
             if self
                 .model
-                .identities
+                .objects
                 .edit_memberships(table, |all| all.retain(|it| it.publication != name))
             {
                 self.touch_record(table);
             }
         }
         let object = ObjectName::Publication(name.to_owned());
-        self.model.identities.annotate(&object, AnnotationKind::Schemas, Vec::new());
+        self.model.objects.annotate(&object, AnnotationKind::Schemas, Vec::new());
     }
 
     fn annotate_publication(
@@ -98,9 +98,9 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
         object: &ObjectName,
     ) -> SqlResult<()> {
-        let known = self.model.identities.list_values(object, AnnotationKind::Options);
+        let known = self.model.objects.list_values(object, AnnotationKind::Options);
         let options = OptionChange::Set.apply(cursor, known)?;
-        self.model.identities.annotate(object, AnnotationKind::Options, options);
+        self.model.objects.annotate(object, AnnotationKind::Options, options);
         Ok(())
     }
 
@@ -131,13 +131,12 @@ impl DefinitionReader {
         let schema =
             if cursor.eat("current_schema") { "public".to_owned() } else { cursor.read_name()? };
         let object = ObjectName::Publication(name.to_owned());
-        let mut schemas =
-            self.model.identities.list_values(&object, AnnotationKind::Schemas).to_vec();
+        let mut schemas = self.model.objects.list_values(&object, AnnotationKind::Schemas).to_vec();
         schemas.retain(|known| *known != schema);
         if change == MemberChange::Add {
             schemas.push(schema);
         }
-        self.model.identities.annotate(&object, AnnotationKind::Schemas, schemas);
+        self.model.objects.annotate(&object, AnnotationKind::Schemas, schemas);
         Ok(())
     }
 
@@ -153,7 +152,7 @@ impl DefinitionReader {
         if !self.model.has_object(&table, None) {
             return Ok(());
         }
-        self.model.identities.edit_memberships(&table, |memberships| {
+        self.model.objects.edit_memberships(&table, |memberships| {
             if change == MemberChange::Drop {
                 memberships.retain(|it| it.publication != name);
             } else if memberships.iter().all(|it| it.publication != name) {

@@ -90,7 +90,7 @@ fn list_instants(
     for definition in model.list_definitions(|_, source| has_padding(source)) {
         bindings.push(definition.bind(model, catalog));
     }
-    for (key, table) in &model.tables {
+    for (key, table) in model.tables() {
         let Some(partitioning) = &table.partitioning else { continue };
         let context = ExpressionContext { table: Some(key.clone()), ..Default::default() };
         for bound in partitioning.added.iter().filter_map(|name| partitioning.bounds.get(name)) {

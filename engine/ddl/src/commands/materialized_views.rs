@@ -46,7 +46,7 @@ impl DefinitionModel {
         if view.schema != MATERIALIZED_SCHEMA {
             return None;
         }
-        self.tables.keys().find(|key| self.find_query_view(key).as_ref() == Some(view))
+        self.tables().keys().find(|key| self.find_query_view(key).as_ref() == Some(view))
     }
 }
 
@@ -68,7 +68,7 @@ impl DefinitionReader {
         if cursor.eat("with") {
             cursor.take_group()?;
         }
-        cursor.eat("tablespace pg_default");
+        cursor.eat_default_tablespace("tablespace");
         if cursor.is_at("using") || cursor.is_at("tablespace") {
             return Err(cursor.refuse_next("Remove this clause."));
         }

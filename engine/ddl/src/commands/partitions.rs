@@ -218,7 +218,7 @@ impl DefinitionReader {
             ahead.eat("if exists");
             let name = ahead.read_name()?;
             let mut keys =
-                self.model.tables.get(parent).into_iter().flat_map(|it| &it.foreign_keys);
+                self.model.tables().get(parent).into_iter().flat_map(|it| &it.foreign_keys);
             if !keys.any(|it| it.name == name && it.partition.as_ref() == Some(partition)) {
                 return Ok(false);
             }
@@ -258,7 +258,7 @@ impl DefinitionReader {
         self.collect_routines();
         let model = &self.model;
         let find =
-            |key: &FullName| model.tables.get(key).ok_or_else(|| report_missing_relation(key));
+            |key: &FullName| model.tables().get(key).ok_or_else(|| report_missing_relation(key));
         let parent_table = find(parent)?;
         let attached = find(&key)?;
         if attached.partitioning.is_some() {

@@ -26,7 +26,7 @@ impl DefinitionReader {
         if self.model.is_service_relation(key) || is_orphan {
             return Ok(self.model.service_policies.entry(key.clone()).or_default());
         }
-        let exists = self.model.has_relation(key) || self.model.composite_types.contains_key(key);
+        let exists = self.model.has_relation(key) || self.model.composite_types().contains_key(key);
         if exists && !self.has_table(key) {
             let message = format!("\"{}\" is not a table", key.name);
             return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message));
@@ -80,7 +80,7 @@ impl DefinitionReader {
         let name = cursor.read_label()?;
         require_free_name(policies, &name, &key)?;
         let former = std::mem::replace(&mut policies[at].name, name.clone());
-        self.model.identities.rename_part(
+        self.model.objects.rename_part(
             &ObjectName::Relation(key),
             PartKind::Policy,
             &former,
@@ -95,7 +95,7 @@ impl DefinitionReader {
         cursor.read_cascade();
         // PostgreSQL searches these for the policy too, although they cannot have one.
         let is_view_or_sequence =
-            self.model.views.contains_key(&key) || self.model.sequences.contains_key(&key);
+            self.model.views().contains_key(&key) || self.model.sequences().contains_key(&key);
         let dropped = if (is_optional || is_view_or_sequence)
             && !self.has_table(&key)
             && is_app_schema(&key.schema)

@@ -32,7 +32,7 @@ impl DefinitionModel {
     fn unpublish_tables(&mut self) {
         self.publication.has_all_tables = false;
         self.publication.schemas.clear();
-        self.tables.values_mut().for_each(|table| table.is_published = false);
+        self.objects.tables_mut().values_mut().for_each(|table| table.is_published = false);
     }
 }
 
@@ -113,7 +113,7 @@ impl DefinitionReader {
             let what = "a publication with a column list or a row filter";
             return Err(cursor.locate(refuse(what, "Use column privileges and policies.")));
         }
-        if let Some(table) = self.model.tables.get_mut(&key) {
+        if let Some(table) = self.model.objects.tables_mut().get_mut(&key) {
             table.is_published = is_added;
         }
         if !is_added && self.model.is_published(&key) {

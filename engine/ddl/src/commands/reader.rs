@@ -487,7 +487,7 @@ impl DefinitionReader {
         let owner = if cursor.eat("authorization") { self.read_new_owner(cursor)? } else { None };
         // `DROP SCHEMA public` only empties it, possibly in an earlier statement of a connection.
         let was_dropped = name == "public" && std::mem::take(&mut self.is_public_dropped);
-        let has_tables = self.model.has_table_in(&name);
+        let has_tables = self.model.tables().has_any_in(&name);
         if was_dropped || (name == "public" && !has_tables && !is_optional) {
             if owner.is_some() {
                 self.set_owner(&ObjectName::Schema(name), owner.as_deref());
@@ -537,7 +537,7 @@ impl DefinitionReader {
 
     /// Whether SQL can name this table, whoever created it.
     pub(crate) fn has_table(&self, key: &FullName) -> bool {
-        self.model.tables.contains_key(key)
+        self.model.tables().contains_key(key)
             || self.model.is_native(key)
             || is_key(key, "auth", "users")
             || is_key(key, "storage", "objects")
@@ -560,7 +560,12 @@ impl DefinitionReader {
                                storage.objects, can be defined in Supabase's schemas.";
             return Err(refuse(&format!("this statement on {name}"), alternative));
         }
-        let table = self.model.tables.get_mut(key).ok_or_else(|| report_missing_relation(key))?;
+        let table = self
+            .model
+            .objects
+            .tables_mut()
+            .get_mut(key)
+            .ok_or_else(|| report_missing_relation(key))?;
         table.origin = self.origin;
         Ok(table)
     }

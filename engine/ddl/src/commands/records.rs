@@ -16,26 +16,28 @@ impl DefinitionModel {
     /// The objects that may have appeared, disappeared or changed their parts since `before`.
     pub(crate) fn list_changed_objects(&self, before: &Self) -> Vec<ObjectName> {
         let files = FullName::new("storage", "objects");
-        let tables = self.tables.list_differences(&before.tables, ModelTable::is_shared_with);
+        let tables = self.tables().list_differences(before.tables(), ModelTable::is_shared_with);
         let mut relations = tables.clone();
         for key in tables {
-            for table in self.tables.get(key).into_iter().chain(before.tables.get(key)) {
+            for table in self.tables().get(key).into_iter().chain(before.tables().get(key)) {
                 relations.extend(table.list_partitions());
             }
         }
-        relations.extend(self.sequences.list_differences(&before.sequences, |_, _| true));
-        relations.extend(self.views.list_differences(&before.views, |_, _| true));
+        relations.extend(self.sequences().list_differences(before.sequences(), |_, _| true));
+        relations.extend(self.views().list_differences(before.views(), |_, _| true));
         relations.extend(list_different_keys(&self.service_policies, &before.service_policies));
         if self.file_policies != before.file_policies {
             relations.insert(&files);
         }
-        let mut types = list_different_keys(&self.enums, &before.enums);
-        types.extend(list_different_keys(&self.domains, &before.domains));
-        types.extend(list_different_keys(&self.composite_types, &before.composite_types));
+        let mut types = self.enums().list_changed(before.enums());
+        types.extend(self.domains().list_changed(before.domains()));
+        types.extend(self.composite_types().list_changed(before.composite_types()));
 
         let mut objects: Vec<_> =
             relations.into_iter().cloned().map(ObjectName::Relation).collect();
         objects.extend(types.into_iter().cloned().map(ObjectName::Type));
+        let collations = self.collations().list_changed(before.collations());
+        objects.extend(collations.into_iter().cloned().map(ObjectName::Collation));
         // These have no parts, and only their disappearance matters.
         objects.extend(before.schemas.difference(&self.schemas).cloned().map(ObjectName::Schema));
         let extensions = before.extensions.difference(&self.extensions);
@@ -55,16 +57,16 @@ impl DefinitionModel {
             && self.has_object(object, None)
         {
             let parts = self.list_parts(object, None);
-            self.identities.assign_ids(object, &parts);
+            self.objects.assign_ids(object, &parts);
         }
     }
 
     /// Removes the record of `object` if that was dropped. Otherwise removes only the entries of
     /// its dropped parts.
     pub(super) fn release_record(&mut self, object: &ObjectName) {
-        let Some(identity) = self.identities.get(object) else { return };
+        let Some(identity) = self.objects.get(object) else { return };
         if !self.has_object(object, None) {
-            self.identities.remove(object);
+            self.objects.remove(object);
             return;
         }
         let existing: BTreeSet<_> = self.list_parts(object, None).into_iter().collect();
@@ -76,7 +78,7 @@ impl DefinitionModel {
             PartKind::Constraint | PartKind::Index | PartKind::Policy => existing.contains(part),
         };
         if !identity.parts.keys().all(is_kept) {
-            self.identities.edit(object).parts.retain(|part, _| is_kept(part));
+            self.objects.edit(object).parts.retain(|part, _| is_kept(part));
         }
     }
 }

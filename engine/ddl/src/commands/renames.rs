@@ -69,13 +69,13 @@ impl DefinitionReader {
         }
 
         let object = ObjectName::Relation(key.clone());
-        self.model.identities.rename_published_column(&object, &from, &to);
+        self.model.objects.rename_published_column(&object, &from, &to);
 
         // Update the foreign keys that refer to the column, and the sequences that it owns.
         self.model
             .edit_keys_to(key, |foreign_key| foreign_key.referred.iter_mut().for_each(rename));
         for sequence in list_keys(self.model.list_owned_sequences(Some(key))) {
-            let sequence = self.model.sequences.get_mut(&sequence);
+            let sequence = self.model.objects.sequences_mut().get_mut(&sequence);
             if let Some((_, column)) = sequence.and_then(|it| it.owner.as_mut()) {
                 rename(column);
             }

@@ -126,8 +126,7 @@ impl DefinitionReader {
         let is_optional = cursor.eat("if exists");
         self.collect_routines();
         for name in read_roles(cursor, &self.author)? {
-            let mut tables = self.model.tables.values();
-            let user = tables.find(|table| {
+            let is_used_by_table = self.model.tables().values().any(|table| {
                 table.grants.list(GrantObject::Itself).any(|(role, _)| role == name)
                     || table.policies.iter().any(|policy| policy.roles.contains(&name))
             });
@@ -137,7 +136,7 @@ impl DefinitionReader {
             let is_owner = self.model.list_owners().iter().any(|(_, owner)| *owner == name);
             let is_fixed =
                 is_built_in(&name) || (name == READ_ALL_ROLE && !self.model.roles.contains(&name));
-            if user.is_some() || owns_function || is_owner || has_defaults || is_fixed {
+            if is_used_by_table || owns_function || is_owner || has_defaults || is_fixed {
                 let message = format!("role \"{name}\" cannot be dropped: objects depend on it");
                 return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message));
             }

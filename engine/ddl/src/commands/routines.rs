@@ -60,9 +60,9 @@ impl DefinitionReader {
     /// Estimates the cost of one pass over all definitions, in units of the planning budget.
     pub(super) fn measure_model(&self) -> usize {
         let model = &self.model;
-        let policies = model.tables.values().flat_map(|table| &table.policies);
+        let policies = model.tables().values().flat_map(|table| &table.policies);
         let conditions = policies.chain(&model.file_policies).flat_map(|it| [&it.using, &it.check]);
-        let tables = model.tables.values();
+        let tables = model.tables().values();
         let checks = tables.clone().flat_map(|table| &table.checks).map(|it| &it.expression);
         let functions = model.functions.iter().map(|function| &function.source);
         let sources = conditions.flatten().chain(checks).chain(functions);
@@ -71,9 +71,9 @@ impl DefinitionReader {
             sources.map(|source| 1 + source.len() / SOURCE_BYTES_PER_UNIT).sum();
         let table_units: usize = tables.map(|table| 1 + table.columns.len()).sum();
         let enum_units: usize =
-            model.enums.values().map(|labels| 1 + labels.len() / ENUM_LABELS_PER_UNIT).sum();
+            model.enums().values().map(|labels| 1 + labels.len() / ENUM_LABELS_PER_UNIT).sum();
         let view_units: usize = model
-            .views
+            .views()
             .values()
             .map(|view| UNITS_PER_VIEW + view.query.len() / PARSED_BYTES_PER_UNIT)
             .sum();
@@ -126,9 +126,9 @@ impl DefinitionReader {
         self.collect_routines();
         let model = &self.model;
         let units = 1
-            + model.tables.len() / TABLES_PER_UNIT
+            + model.tables().len() / TABLES_PER_UNIT
             + model.functions.len()
-            + model.views.len() * UNITS_PER_VIEW;
+            + model.views().len() * UNITS_PER_VIEW;
         self.spend(units)?;
         let earlier = self.earlier.as_deref().map(|earlier| &*earlier.compilation);
         let compilation = Arc::new(ModelCompilation::new(
@@ -205,7 +205,7 @@ impl DefinitionReader {
             let compiled = self.compile()?.clone();
             for function in compiled.catalog().list_overloads(&schema, &name) {
                 let object = ObjectName::from(compiled.catalog().identify_function(function));
-                self.model.identities.assign_ids(&object, &[]);
+                self.model.objects.assign_ids(&object, &[]);
             }
         }
         Ok(())

@@ -71,7 +71,7 @@ impl DefinitionReader {
     pub(super) fn alter_sequence(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let is_optional = cursor.eat("if exists");
         let key = cursor.read_key()?;
-        if !self.model.sequences.contains_key(&key) {
+        if !self.model.sequences().contains_key(&key) {
             cursor.take_until(&[]);
             return self.fail_unless(is_optional, report_missing_relation(&key));
         }
@@ -130,9 +130,8 @@ impl DefinitionReader {
             return history;
         }
         let object = ObjectName::Relation(key.clone());
-        let find = |kind| {
-            self.model.identities.find_annotation(&object, &ObjectPart::WHOLE, kind)?.first()
-        };
+        let find =
+            |kind| self.model.objects.find_annotation(&object, &ObjectPart::WHOLE, kind)?.first();
         history.minimum = find(AnnotationKind::SequenceMinimum).and_then(|it| it.parse().ok());
         history.integer_type = find(AnnotationKind::SequenceType)
             .and_then(|name| SequenceType::from_name(name))
@@ -146,7 +145,7 @@ impl DefinitionReader {
         key: &FullName,
     ) -> SqlResult<()> {
         let mut sequence =
-            self.model.sequences.get(key).ok_or_else(|| report_missing_relation(key))?.clone();
+            self.model.sequences().get(key).ok_or_else(|| report_missing_relation(key))?.clone();
         let had_bounds = sequence.bounds.is_some();
         let history = self.read_sequence_history(key);
         let options = self.read_sequence_options(cursor, &mut sequence, history)?;
@@ -165,7 +164,7 @@ impl DefinitionReader {
             self.edit_table(table, USE_COLLECTION_API)?;
         }
         self.remove_implied_bounds(&mut sequence);
-        self.model.sequences.insert(key.clone(), sequence);
+        self.model.objects.sequences_mut().insert(key.clone(), sequence);
         self.annotate_sequence(key, &options);
         Ok(())
     }
@@ -193,7 +192,7 @@ impl DefinitionReader {
     /// Records the type of a `serial` column's sequence before the column's type changes. Only the
     /// sequence of an identity column follows such a change.
     pub(super) fn keep_serial_type(&mut self, table: &FullName, name: &str) {
-        let column = self.model.tables.get(table).and_then(|table| table.find_column(name));
+        let column = self.model.tables().get(table).and_then(|table| table.find_column(name));
         let Some(column) = column.filter(|it| it.column_type.is_integer()) else { return };
         let type_name = render_type(&column.column_type);
         let owner = Some((table.clone(), name.to_owned()));
@@ -221,7 +220,7 @@ impl DefinitionReader {
         table: &FullName,
         column: &str,
     ) -> SqlResult<FullName> {
-        let options = self.model.sequences.get(original).cloned().unwrap_or(DEFAULT_SEQUENCE);
+        let options = self.model.sequences().get(original).cloned().unwrap_or(DEFAULT_SEQUENCE);
         let owner = Some((table.clone(), column.to_owned()));
         let key = self.name_sequence(table, column);
         let copy = ModelSequence { owner, ..options };
@@ -265,7 +264,7 @@ impl DefinitionReader {
         if self.model.has_relation(&key) {
             return Err(report_duplicate_relation(&key));
         }
-        if self.model.sequences.len() >= SEQUENCES_MAX {
+        if self.model.sequences().len() >= SEQUENCES_MAX {
             return Err(exceed("sequences_max", SEQUENCES_MAX));
         }
         sequence.grants = self.list_initial_sequence_grants(&key);
@@ -275,7 +274,7 @@ impl DefinitionReader {
             sequence.grants.grant(GrantObject::Itself, SEQUENCE_PRIVILEGES.map(|it| (owner, it)));
         }
         self.remove_implied_bounds(&mut sequence);
-        self.model.sequences.insert(key.clone(), sequence);
+        self.model.objects.sequences_mut().insert(key.clone(), sequence);
         if self.is_strict() {
             self.sequence_origins.insert(key.clone(), None);
         }
@@ -291,7 +290,7 @@ impl DefinitionReader {
             return;
         }
         let Some((table, name)) = &sequence.owner else { return };
-        let column = self.model.tables.get(table).and_then(|table| table.find_column(name));
+        let column = self.model.tables().get(table).and_then(|table| table.find_column(name));
         let Some(column) = column else { return };
         let column_maximum = match &self.model.resolve_type(&column.column_type).element {
             ElementType::BuiltIn(name) if name == "smallint" => i64::from(i16::MAX),
@@ -344,9 +343,9 @@ impl DefinitionReader {
     }
 
     fn is_identity_sequence(&self, key: &FullName) -> bool {
-        let owner = self.model.sequences.get(key).and_then(|sequence| sequence.owner.as_ref());
+        let owner = self.model.sequences().get(key).and_then(|sequence| sequence.owner.as_ref());
         let column =
-            owner.and_then(|(table, name)| self.model.tables.get(table)?.find_column(name));
+            owner.and_then(|(table, name)| self.model.tables().get(table)?.find_column(name));
         column.is_some_and(|column| {
             matches!(&column.source, ValueSource::Identity { sequence, .. }
                 if sequence == key)
@@ -361,7 +360,7 @@ impl DefinitionReader {
         });
         let dropped = list_keys(owned);
         for key in &dropped {
-            self.model.sequences.remove(key);
+            self.model.objects.sequences_mut().remove(key);
         }
         self.revalidates_all |= dropped.iter().any(|key| self.may_use_sequence(key));
     }
@@ -380,7 +379,7 @@ impl DefinitionReader {
         };
         let users = self.model.list_sequence_users(key).into_iter();
         let mut tables = users.chain(self.model.list_sequence_callers()).map(|(_, table)| table);
-        let mut domains = self.model.domains.values();
+        let mut domains = self.model.domains().values();
         tables.any(|table| table.columns.iter().any(is_in_column) || is_in_checks(&table.checks))
             || domains.any(|it| it.default.iter().any(has_name) || is_in_checks(&it.checks))
     }
@@ -390,7 +389,7 @@ impl DefinitionReader {
         let users = list_keys(self.model.list_sequence_users(key));
         let mut removed = Vec::new();
         for name in &users {
-            let Some(table) = self.model.tables.get_mut(name) else { continue };
+            let Some(table) = self.model.objects.tables_mut().get_mut(name) else { continue };
             for column in table.columns.iter_mut().filter(|it| it.source.sequence() == Some(key)) {
                 column.source = ValueSource::Plain;
                 removed.push(format!("the default of {}.{}", name.name, column.name));
@@ -409,7 +408,7 @@ impl DefinitionReader {
             let message = format!("cannot drop sequence {} because a column requires it", key.name);
             return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
-        if self.model.sequences.remove(key).is_none() {
+        if self.model.objects.sequences_mut().remove(key).is_none() {
             return self.fail_unless(is_optional, report_missing_relation(key));
         }
         let dependents = self.remove_sequence_defaults(key);

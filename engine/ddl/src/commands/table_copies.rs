@@ -68,7 +68,7 @@ impl DefinitionReader {
             }
         }
         self.authorize_reading(&from)?;
-        let source = if from == *key { None } else { self.model.tables.get(&from) };
+        let source = if from == *key { None } else { self.model.tables().get(&from) };
         let source = source.ok_or_else(|| report_missing_relation(&from))?.clone();
         self.spend(source.columns.len() + source.indexes.len())?;
         // The kind of each copied part, its name in the source, and its name in the copy.
@@ -113,7 +113,7 @@ impl DefinitionReader {
         let indexes =
             if included.contains("indexes") { source.indexes.clone() } else { Vec::new() };
         for mut index in indexes {
-            let annotated = self.model.identities.find_annotation(
+            let annotated = self.model.objects.find_annotation(
                 &ObjectName::Relation(from.clone()),
                 &ObjectPart::new(PartKind::Index, &index.name),
                 AnnotationKind::IncludedColumns,
@@ -130,7 +130,7 @@ impl DefinitionReader {
         if included.contains("comments") {
             let original = ObjectName::Relation(from);
             let copy = ObjectName::Relation(key.clone());
-            let identities = &mut self.model.identities;
+            let identities = &mut self.model.objects;
             for (kind, original_name, name) in parts {
                 let comment =
                     identities.find_comment(&original, &ObjectPart::new(kind, &original_name));

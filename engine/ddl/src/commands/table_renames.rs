@@ -44,7 +44,7 @@ impl DefinitionReader {
             ..TableDeclaration::default()
         });
         table.is_new = true;
-        self.model.tables.insert(former, rows);
+        self.model.objects.tables_mut().insert(former, rows);
         self.renamed_collections.push(self.model.name_collection(key));
         self.is_stale = true;
         Ok(())
@@ -64,7 +64,7 @@ impl DefinitionReader {
 
     fn move_table(&mut self, from: &FullName, to: &FullName) -> SqlResult<()> {
         self.model.follow_type(from, to);
-        let Some(mut table) = self.model.tables.remove(from) else { return Ok(()) };
+        let Some(mut table) = self.model.objects.tables_mut().remove(from) else { return Ok(()) };
         self.check_table_name(to)?;
         let old_collection = table.name_collection(from);
         table.collection = self.model.choose_collection(to);
@@ -73,11 +73,12 @@ impl DefinitionReader {
         if !std::mem::replace(&mut table.is_new, true) {
             table.stored_key = Some(from.clone());
         }
-        self.model.tables.insert(to.clone(), table);
+        self.model.objects.tables_mut().insert(to.clone(), table);
         self.model.edit_keys_to(from, |key| key.table.clone_from(to));
         let owned = list_keys(self.model.list_owned_sequences(Some(from)));
         for key in &owned {
-            if let Some(owner) = self.model.sequences.get_mut(key).and_then(|it| it.owner.as_mut())
+            if let Some(owner) =
+                self.model.objects.sequences_mut().get_mut(key).and_then(|it| it.owner.as_mut())
             {
                 owner.0.clone_from(to);
             }
@@ -115,7 +116,7 @@ impl DefinitionReader {
             return Err(refuse(&what, "Create another sequence, and call setval."));
         }
         for key in list_keys(self.model.list_sequence_users(from)) {
-            let Some(table) = self.model.tables.get_mut(&key) else { continue };
+            let Some(table) = self.model.objects.tables_mut().get_mut(&key) else { continue };
             for column in table.columns.iter_mut().filter(|it| it.source.sequence() == Some(from)) {
                 if let ValueSource::Sequence(sequence) | ValueSource::Identity { sequence, .. } =
                     &mut column.source
@@ -125,7 +126,7 @@ impl DefinitionReader {
             }
         }
         self.model
-            .identities
+            .objects
             .rename(&ObjectName::Relation(from.clone()), &ObjectName::Relation(to.clone()));
         let origin = self.sequence_origins.remove(from).unwrap_or_else(|| Some(from.clone()));
         if self.is_strict() && origin.as_ref() != Some(&to) {
@@ -133,8 +134,6 @@ impl DefinitionReader {
         } else {
             self.sequence_origins.remove(&to);
         }
-        let sequence = self.model.sequences.remove(from);
-        self.model.sequences.extend(sequence.map(|it| (to, it)));
         Ok(())
     }
 
@@ -155,7 +154,7 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
         key: &FullName,
     ) -> SqlResult<()> {
-        if cursor.eat("set tablespace pg_default") {
+        if cursor.eat_default_tablespace("set tablespace") {
             return Ok(());
         }
         if let Some(change) = super::annotations::OptionChange::read(cursor) {
@@ -178,7 +177,8 @@ impl DefinitionReader {
             return Ok(());
         }
         let parent = self.model.find_indexed_table(key).cloned();
-        let table = parent.as_ref().and_then(|parent| self.model.tables.get_mut(parent));
+        let table =
+            parent.as_ref().and_then(|parent| self.model.objects.tables_mut().get_mut(parent));
         let Some((parent, table)) = parent.zip(table) else {
             return Err(SqlError::new(
                 sqlstate::WRONG_OBJECT_TYPE,
@@ -193,9 +193,9 @@ impl DefinitionReader {
         self.is_stale = true;
         let is_constraint = table.has_indexed_constraint(&to.name);
         let parent = ObjectName::Relation(parent);
-        self.model.identities.rename_part(&parent, PartKind::Index, &key.name, &to.name);
+        self.model.objects.rename_part(&parent, PartKind::Index, &key.name, &to.name);
         if is_constraint {
-            self.model.identities.rename_part(&parent, PartKind::Constraint, &key.name, &to.name);
+            self.model.objects.rename_part(&parent, PartKind::Constraint, &key.name, &to.name);
         }
         Ok(())
     }
@@ -232,9 +232,9 @@ impl DefinitionReader {
         names.filter(|name| **name == from).for_each(|name| name.clone_from(&to));
         let has_index = table.has_indexed_constraint(&to);
         let parent = ObjectName::Relation(key.clone());
-        self.model.identities.rename_part(&parent, PartKind::Constraint, &from, &to);
+        self.model.objects.rename_part(&parent, PartKind::Constraint, &from, &to);
         if has_index {
-            self.model.identities.rename_part(&parent, PartKind::Index, &from, &to);
+            self.model.objects.rename_part(&parent, PartKind::Index, &from, &to);
         }
         self.is_stale = true;
         Ok(())

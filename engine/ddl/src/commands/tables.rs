@@ -95,7 +95,7 @@ impl DefinitionReader {
             is_new: true,
             ..Default::default()
         });
-        self.model.tables.insert(key.clone(), table);
+        self.model.objects.tables_mut().insert(key.clone(), table);
         self.is_stale = true;
         if let Some(columns) = copied {
             for column in columns {
@@ -151,7 +151,7 @@ impl DefinitionReader {
         if cursor.eat("with") {
             collection = self.apply_storage_parameters(cursor, &key, OptionChange::Set)?;
         }
-        cursor.eat("tablespace pg_default");
+        cursor.eat_default_tablespace("tablespace");
         // Project files have no order that could decide which of two tables gets a collection name,
         // so a collision is an error there.
         match collection.or_else(|| self.is_reading_files.then(|| imply_collection(&key))) {
@@ -178,7 +178,7 @@ impl DefinitionReader {
 
     pub(super) fn check_table_name(&self, key: &FullName) -> SqlResult<()> {
         let model = &self.model;
-        if model.tables.len() + model.native_collections.len() >= COLLECTIONS_MAX {
+        if model.tables().len() + model.native_collections.len() >= COLLECTIONS_MAX {
             return Err(exceed("collections_max", COLLECTIONS_MAX));
         }
         if model.has_type(key) {
@@ -338,7 +338,7 @@ impl DefinitionReader {
 
     /// Fails if a generated column reads itself or another one, whose value would be undefined.
     fn check_generated_columns(&self, key: &FullName) -> SqlResult<()> {
-        let Some(table) = self.model.tables.get(key) else { return Ok(()) };
+        let Some(table) = self.model.tables().get(key) else { return Ok(()) };
         let is_generated =
             |column: &ModelColumn| matches!(column.source, ValueSource::Generated(_));
         for column in &table.columns {
@@ -358,7 +358,7 @@ impl DefinitionReader {
 
     /// Records the definition with which the table's last column was added.
     fn record_added_column(&mut self, key: &FullName) -> SqlResult<()> {
-        let table = self.model.tables.get(key);
+        let table = self.model.tables().get(key);
         let added = table.and_then(|it| Some(describe_column(&self.model, it, it.columns.last()?)));
         self.edit_table(key, USE_COLLECTION_API)?.column_edits.extend(added.map(ColumnEdit::Add));
         Ok(())
@@ -415,7 +415,7 @@ impl DefinitionReader {
         let is_only = cursor.is_at("only");
         let key = cursor.read_table()?;
         let partitioning =
-            self.model.tables.get(&key).and_then(|table| table.partitioning.as_ref());
+            self.model.tables().get(&key).and_then(|table| table.partitioning.as_ref());
         let excludes_partitions = is_only && partitioning.is_some_and(|it| !it.bounds.is_empty());
         if excludes_partitions && TRIGGER_SWITCHES.iter().any(|switch| cursor.is_at(switch)) {
             return Err(refuse("switching a trigger without its partitions", "Remove ONLY."));
@@ -424,10 +424,10 @@ impl DefinitionReader {
             let message = "cannot change the columns of only a partitioned table; remove ONLY";
             return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, message));
         }
-        if self.model.views.contains_key(&key) {
+        if self.model.views().contains_key(&key) {
             return self.change_view(cursor, &key);
         }
-        if self.model.sequences.contains_key(&key) {
+        if self.model.sequences().contains_key(&key) {
             return self.change_sequence_name(cursor, &key);
         }
         if self.model.has_relation(&key) && !self.has_table(&key) {

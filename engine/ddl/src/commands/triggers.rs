@@ -91,7 +91,7 @@ impl DefinitionReader {
         if self.is_strict() {
             let table = ObjectName::Relation(FullName::new(target.schema, target.name));
             let part = ObjectPart::new(PartKind::Trigger, &target.trigger.unwrap_or_default());
-            self.model.identities.assign_ids(&table, &[part]);
+            self.model.objects.assign_ids(&table, &[part]);
         }
         Ok(())
     }
@@ -111,18 +111,18 @@ impl DefinitionReader {
         let table = ObjectName::Relation(table);
         let part = ObjectPart::new(PartKind::Trigger, name);
         // If an equal trigger replaces it, nothing but the comment changes in the table.
-        if self.model.identities.find_comment(&table, &part).is_some() {
+        if self.model.objects.find_comment(&table, &part).is_some() {
             self.touch_record(&table);
         }
-        if self.model.identities.contains(&table) {
-            self.model.identities.edit(&table).parts.remove(&part);
+        if self.model.objects.contains(&table) {
+            self.model.objects.edit(&table).parts.remove(&part);
         }
     }
 
     /// Whether the triggers of `key` are in `service_triggers`, because it has no table record.
     fn has_shared_triggers(&self, key: &FullName) -> bool {
         has_service_triggers(&key.schema, &key.name)
-            || (self.model.views.contains_key(key) && !self.model.tables.contains_key(key))
+            || (self.model.views().contains_key(key) && !self.model.tables().contains_key(key))
     }
 
     /// Replaces each trigger of a table by what `edit` returns, or drops it for `None`.
@@ -167,7 +167,7 @@ impl DefinitionReader {
             self.check_no_key_actions(key)?;
         }
         let includes_keys = cursor.is_at("all") || cursor.is_after_comment(REPLACED_ALL_COMMENT);
-        if includes_keys && self.model.tables.contains_key(key) {
+        if includes_keys && self.model.tables().contains_key(key) {
             if state == TriggerState::Disabled {
                 self.annotate(key, ObjectPart::WHOLE, AnnotationKind::DisabledKeys, Vec::new());
             } else {
@@ -244,12 +244,7 @@ impl DefinitionReader {
         if !is_found {
             return Err(report_missing_trigger(&from, &key));
         }
-        self.model.identities.rename_part(
-            &ObjectName::Relation(key),
-            PartKind::Trigger,
-            &from,
-            &to,
-        );
+        self.model.objects.rename_part(&ObjectName::Relation(key), PartKind::Trigger, &from, &to);
         Ok(())
     }
 

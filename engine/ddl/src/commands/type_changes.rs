@@ -60,7 +60,7 @@ impl DefinitionReader {
         if cursor.eat(RETIRE_LABEL) {
             return self.retire_label(key, &cursor.read_string()?);
         }
-        if !self.model.enums.contains_key(key) || !cursor.eat("rename value") {
+        if !self.model.enums().contains_key(key) || !cursor.eat("rename value") {
             return self.change_owner(cursor, &ObjectName::Type(key.clone()));
         }
         let from = cursor.read_string()?;
@@ -75,14 +75,7 @@ impl DefinitionReader {
             to: CatalogObject::Type(to.clone()),
         };
         self.rename_object(&rename, |reader| {
-            let model = &mut reader.model;
-            let labels = model.enums.remove(from);
-            model.enums.extend(labels.map(|it| (to.clone(), it)));
-            let domain = model.domains.remove(from);
-            model.domains.extend(domain.map(|it| (to.clone(), it)));
-            let fields = model.composite_types.remove(from);
-            model.composite_types.extend(fields.map(|it| (to.clone(), it)));
-            model.follow_type(from, to);
+            reader.model.follow_type(from, to);
             Ok(())
         })
     }
@@ -90,7 +83,7 @@ impl DefinitionReader {
     fn retire_label(&mut self, key: &FullName, label: &str) -> SqlResult<()> {
         let at = self.find_renamable_label(key, label)?;
         self.remove_label_order(key, at);
-        if let Some(labels) = self.model.enums.get_mut(key) {
+        if let Some(labels) = self.model.objects.enums_mut().get_mut(key) {
             labels.remove(at);
         }
         self.model.mark_rewritten_columns(key);
@@ -101,7 +94,7 @@ impl DefinitionReader {
 
     /// Returns the position of the label `from`.
     fn find_renamable_label(&self, key: &FullName, from: &str) -> SqlResult<usize> {
-        let labels = self.model.enums.get(key).map_or(&[][..], Vec::as_slice);
+        let labels = self.model.enums().get(key).map_or(&[][..], Vec::as_slice);
         let Some(at) = labels.iter().position(|label| label == from) else {
             let message = format!("\"{from}\" is not an existing enum label");
             return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
@@ -115,7 +108,8 @@ impl DefinitionReader {
 
     fn rename_label(&mut self, key: &FullName, from: &str, to: &str) -> SqlResult<()> {
         let at = self.find_renamable_label(key, from)?;
-        if self.model.enums.get(key).is_some_and(|labels| labels.iter().any(|label| label == to)) {
+        if self.model.enums().get(key).is_some_and(|labels| labels.iter().any(|label| label == to))
+        {
             return Err(report_duplicate_label(to));
         }
         let identify =
@@ -123,7 +117,7 @@ impl DefinitionReader {
         let rename = ObjectRename { from: identify(from), to: identify(to) };
         self.rename_object(&rename, |reader| {
             reader.model.mark_rewritten_columns(key);
-            if let Some(labels) = reader.model.enums.get_mut(key) {
+            if let Some(labels) = reader.model.objects.enums_mut().get_mut(key) {
                 to.clone_into(&mut labels[at]);
             }
             Ok(())
@@ -140,12 +134,21 @@ impl DefinitionModel {
             }
         };
         for key in list_keys(self.list_type_users(from)) {
-            let columns = self.tables.get_mut(&key).into_iter().flat_map(|it| &mut it.columns);
+            let columns =
+                self.objects.tables_mut().get_mut(&key).into_iter().flat_map(|it| &mut it.columns);
             columns.for_each(|column| follow(&mut column.column_type));
         }
-        let bases = self.domains.values_mut().flat_map(|it| [&mut it.base, &mut it.base_array]);
+        let bases = self
+            .objects
+            .domains_mut()
+            .values_mut()
+            .flat_map(|it| [&mut it.base, &mut it.base_array]);
         bases.for_each(follow);
-        self.composite_types.values_mut().flatten().for_each(|field| follow(&mut field.1));
+        self.objects
+            .composite_types_mut()
+            .values_mut()
+            .flatten()
+            .for_each(|field| follow(&mut field.1));
     }
 
     /// Marks the columns of the enum `key` for a rewrite, because rows store the label itself.
@@ -153,11 +156,11 @@ impl DefinitionModel {
         let is_typed =
             |column: &&ModelColumn| self.resolve_type(&column.column_type).named() == Some(key);
         let typed: Vec<Vec<_>> = self
-            .tables
+            .tables()
             .values()
             .map(|table| table.columns.iter().filter(is_typed).map(|it| it.name.clone()).collect())
             .collect();
-        for (table, columns) in self.tables.values_mut().zip(typed) {
+        for (table, columns) in self.objects.tables_mut().values_mut().zip(typed) {
             table.rewritten_columns.extend(columns);
         }
     }

@@ -97,19 +97,19 @@ impl DefinitionReader {
                     .model
                     .list_contained_types(&key)
                     .iter()
-                    .any(|it| **it != key && self.model.tables.contains_key(*it)) =>
+                    .any(|it| **it != key && self.model.tables().contains_key(it)) =>
             {
                 return Err(start.locate(refuse(
                     "a table's row type inside a column or a domain",
                     "Use jsonb.",
                 )));
             }
-            _ if is_array && self.model.domains.get(&key).is_some_and(|it| it.base.is_array) => {
+            _ if is_array && self.model.domains().get(&key).is_some_and(|it| it.base.is_array) => {
                 return Err(
                     start.locate(refuse("an array of a domain over an array", "Use jsonb."))
                 );
             }
-            _ if is_field && self.model.tables.contains_key(&key) => ElementType::Named(key),
+            _ if is_field && self.model.tables().contains_key(&key) => ElementType::Named(key),
             _ if self.model.has_type(&key) || self.is_loading() => ElementType::Named(key),
             _ if self.has_table(&key) => {
                 return Err(
@@ -176,7 +176,7 @@ impl DefinitionReader {
         if let Some(label) = labels.iter().find(|label| !seen.insert(*label)) {
             return Err(report_duplicate_label(label));
         }
-        self.model.enums.insert(key, labels);
+        self.model.objects.enums_mut().insert(key, labels);
         self.is_stale = true;
         Ok(())
     }
@@ -186,12 +186,12 @@ impl DefinitionReader {
         if !self.model.has_type(&key) {
             return Err(report_missing_type(&key));
         }
-        if self.model.composite_types.contains_key(&key)
+        if self.model.composite_types().contains_key(&key)
             && cursor.tokens.0.get(1).is_some_and(|it| it.is("attribute"))
         {
             return self.alter_composite_type(cursor, key);
         }
-        let Some(labels) = self.model.enums.get(&key) else {
+        let Some(labels) = self.model.enums().get(&key) else {
             return self.change_type(cursor, &key);
         };
         if !cursor.eat("add value") {
@@ -215,7 +215,9 @@ impl DefinitionReader {
             return Err(exceed("labels_max", LABELS_MAX));
         }
         self.order_new_label(&key, position);
-        self.model.enums.entry(key).or_default().insert(position, label);
+        if let Some(labels) = self.model.objects.enums_mut().get_mut(&key) {
+            labels.insert(position, label);
+        }
         self.is_stale = true;
         Ok(())
     }
@@ -244,7 +246,7 @@ impl DefinitionReader {
             }
         }
         self.apply_type_defaults(&key);
-        self.model.domains.insert(key, domain);
+        self.model.objects.domains_mut().insert(key, domain);
         self.is_stale = true;
         Ok(())
     }

@@ -81,7 +81,7 @@ impl DefinitionReader {
         view.has_check_option |= cursor.eat_any(&CHECK_OPTIONS).is_some();
         cursor.expect_end()?;
 
-        let existing = if replaces { self.model.views.get(&key).cloned() } else { None };
+        let existing = if replaces { self.model.views().get(&key).cloned() } else { None };
         if existing.is_none() && self.model.has_relation(&key) {
             return Err(if replaces {
                 report_other_kind(&key)
@@ -89,7 +89,7 @@ impl DefinitionReader {
                 report_duplicate_relation(&key)
             });
         }
-        if existing.is_none() && self.model.views.len() >= VIEWS_MAX {
+        if existing.is_none() && self.model.views().len() >= VIEWS_MAX {
             return Err(exceed("views_max", VIEWS_MAX));
         }
         self.spend(written.len() / 16)?;
@@ -115,7 +115,7 @@ impl DefinitionReader {
             );
             self.notify("warning", message);
         }
-        self.model.views.insert(key, view);
+        self.model.objects.views_mut().insert(key, view);
         Ok(())
     }
 
@@ -160,7 +160,7 @@ impl DefinitionReader {
     /// As in PostgreSQL, a replacement can only add columns at the end.
     fn replace_view(&mut self, key: &FullName, view: ModelView) -> SqlResult<()> {
         let before = self.compile()?.catalog().view(&key.schema, &key.name).cloned();
-        self.model.views.insert(key.clone(), view);
+        self.model.objects.views_mut().insert(key.clone(), view);
         self.is_stale = true;
         let compiled = self.compile()?;
         let Some(after) = compiled.catalog().view(&key.schema, &key.name) else {
@@ -192,7 +192,7 @@ impl DefinitionReader {
     pub(super) fn alter_view(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let is_optional = cursor.eat("if exists");
         let key = cursor.read_key()?;
-        if self.model.views.contains_key(&key) {
+        if self.model.views().contains_key(&key) {
             return self.change_view(cursor, &key);
         }
         cursor.take_until(&[]);
@@ -212,7 +212,7 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
         key: &FullName,
     ) -> SqlResult<()> {
-        let mut view = self.model.views.get(key).ok_or_else(|| report_other_kind(key))?.clone();
+        let mut view = self.model.views().get(key).ok_or_else(|| report_other_kind(key))?.clone();
         let mut new_key = key.clone();
         let mut rename = None;
         if let Some(change) = OptionChange::read(cursor) {
@@ -255,8 +255,8 @@ impl DefinitionReader {
             return self.change_owner(cursor, &ObjectName::Relation(key.clone()));
         }
         let store = |reader: &mut Self| {
-            reader.model.views.remove(key);
-            reader.model.views.insert(new_key, view);
+            reader.model.objects.views_mut().remove(key);
+            reader.model.objects.views_mut().insert(new_key, view);
             reader.is_stale = true;
             Ok(())
         };
@@ -274,7 +274,7 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         let mut dropped = Vec::new();
         for key in keys {
-            if self.model.views.contains_key(key) {
+            if self.model.views().contains_key(key) {
                 dropped.push(key);
             } else {
                 self.skip_missing_view(key, is_optional)?;
@@ -288,7 +288,7 @@ impl DefinitionReader {
         let is_listed = |key: &&FullName| {
             schemas.iter().any(|FullName { name: schema, .. }| *schema == key.schema)
         };
-        self.model.views.keys().filter(is_listed).cloned().collect()
+        self.model.views().keys().filter(is_listed).cloned().collect()
     }
 
     /// Grants or revokes the use of the views among `objects`, and removes them from that list.
@@ -300,12 +300,12 @@ impl DefinitionReader {
         is_granted: bool,
         names_columns: bool,
     ) -> SqlResult<()> {
-        if names_columns && objects.iter().any(|key| self.model.views.contains_key(key)) {
+        if names_columns && objects.iter().any(|key| self.model.views().contains_key(key)) {
             let alternative = "Create a view that has only these columns.";
             return Err(refuse("a privilege on the columns of a view", alternative));
         }
         objects.retain(|key| {
-            let Some(view) = self.model.views.get_mut(key) else { return true };
+            let Some(view) = self.model.objects.views_mut().get_mut(key) else { return true };
             view.grants.change(GrantObject::Itself, grants.iter().cloned(), is_granted);
             false
         });

@@ -66,7 +66,7 @@ impl ModelCompilation {
             } else {
                 None
             };
-            let new = model.tables.get(key).map(|table| {
+            let new = model.tables().get(key).map(|table| {
                 let id = old.map_or_else(|| ids.choose(&table.name_collection(key)), |it| it.id);
                 describe_collection(model, (key, table), id, known)
             });
@@ -113,7 +113,7 @@ fn compile_all(
 ) -> (CopyOnWrite<SqlSchema>, TableCollections) {
     let mut ids = CollectionIds { taken: None, chosen: BTreeSet::new() };
     let mut collections = TableCollections::default();
-    for (key, table) in &model.tables {
+    for (key, table) in model.tables() {
         let id = ids.choose(&table.name_collection(key));
         collections.insert(key.clone(), describe_collection(model, (key, table), id, None));
     }
@@ -121,7 +121,7 @@ fn compile_all(
     for name in model.native_collections.keys() {
         inputs.push(describe_native_collection(model, name, ids.choose(name)));
     }
-    let definitions = describe_definitions(model, list_sequences(model, model.sequences.keys()));
+    let definitions = describe_definitions(model, list_sequences(model, model.sequences().keys()));
     (SqlSchema::compile(&inputs, &definitions, previous).into(), collections)
 }
 

@@ -36,14 +36,14 @@ impl<'m> TableDifferences<'m> {
             return None;
         }
         let is_local = is_local_change(before, after);
-        let mut stale = before.tables.list_differences(&after.tables, PartialEq::eq);
+        let mut stale = before.tables().list_changed(after.tables());
         let mut changed = BTreeSet::new();
-        let mut sequences = before.sequences.list_differences(&after.sequences, PartialEq::eq);
+        let mut sequences = before.sequences().list_changed(after.sequences());
         let mut changed_primary_keys = BTreeSet::new();
         // First, find the tables whose own definitions have changed.
         for key in stale.clone() {
-            let old = before.tables.get(key);
-            let new = after.tables.get(key);
+            let old = before.tables().get(key);
+            let new = after.tables().get(key);
             if old.map(remove_local_parts) == new.map(remove_local_parts) {
                 continue;
             }
@@ -70,7 +70,8 @@ impl<'m> TableDifferences<'m> {
         }
         // Next, add the tables that own an affected sequence.
         for key in &sequences {
-            let versions = before.sequences.get(*key).into_iter().chain(after.sequences.get(*key));
+            let versions =
+                before.sequences().get(key).into_iter().chain(after.sequences().get(key));
             stale.extend(versions.filter_map(|it| it.owner.as_ref()).map(|(table, _)| table));
         }
         // Then add the tables that use a changed primary key, sequence or trigger. A foreign key
@@ -83,9 +84,9 @@ impl<'m> TableDifferences<'m> {
         triggered.retain(|name| list_triggers(before, name) != list_triggers(after, name));
         stale.extend(triggered.iter().filter_map(|name| Some(after.find_stored_in(name)?.0)));
         // Last, add the tables whose ownership has changed, which is part of their identities.
-        for object in before.identities.list_differences(&after.identities) {
+        for object in before.objects.list_differences(&after.objects) {
             if let ObjectName::Relation(key) = object
-                && after.tables.contains_key(key)
+                && after.tables().contains_key(key)
                 && (before.find_relation_owner(key) != after.find_relation_owner(key)
                     || before.is_row_security_forced(key) != after.is_row_security_forced(key))
             {
@@ -118,8 +119,8 @@ pub(crate) fn is_local_change(before: &DefinitionModel, after: &DefinitionModel)
             })
     };
     has_same_environment(before, after)
-        && before.sequences == after.sequences
-        && before.tables.list_differences(&after.tables, keeps_links).is_empty()
+        && before.sequences() == after.sequences()
+        && before.tables().list_differences(after.tables(), keeps_links).is_empty()
 }
 
 /// Whether two models with the same environment compile alike, apart from tables and sequences.
@@ -127,11 +128,11 @@ pub(super) fn has_same_code(before: &DefinitionModel, after: &DefinitionModel) -
     before.schemas == after.schemas
         && before.grants == after.grants
         && before.roles == after.roles
-        && before.enums == after.enums
-        && before.collations == after.collations
-        && before.domains == after.domains
-        && before.composite_types == after.composite_types
-        && before.views == after.views
+        && before.enums() == after.enums()
+        && before.collations() == after.collations()
+        && before.domains() == after.domains()
+        && before.composite_types() == after.composite_types()
+        && before.views() == after.views()
         && before.functions == after.functions
         && before.service_triggers == after.service_triggers
         && before.describe_owner_roles() == after.describe_owner_roles()
@@ -145,14 +146,12 @@ pub(super) fn list_changed_code(
 ) -> BTreeSet<NameHash> {
     let old = &before.model;
     let new = &after.model;
-    let relations = [
-        old.views.list_differences(&new.views, PartialEq::eq),
-        old.sequences.list_differences(&new.sequences, PartialEq::eq),
-    ];
+    let relations =
+        [old.views().list_changed(new.views()), old.sequences().list_changed(new.sequences())];
     let types = [
-        list_different_keys(&old.enums, &new.enums),
-        list_different_keys(&old.domains, &new.domains),
-        list_different_keys(&old.composite_types, &new.composite_types),
+        old.enums().list_changed(new.enums()),
+        old.domains().list_changed(new.domains()),
+        old.composite_types().list_changed(new.composite_types()),
     ];
     let mut names: BTreeSet<_> =
         relations.iter().flatten().map(|key| NameHash::of(&key.name)).collect();
@@ -191,7 +190,7 @@ fn describe_primary_key<'m>(
     model: &'m DefinitionModel,
     key: &FullName,
 ) -> Option<(&'m [String], bool)> {
-    let table = model.tables.get(key)?;
+    let table = model.tables().get(key)?;
     Some((&table.primary_key, model.find_integer_id(table).is_some()))
 }
 
@@ -238,28 +237,21 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         native_collections,
         service_policies,
         event_triggers,
-        collations,
-        enums,
-        domains,
-        composite_types,
         // `has_same_privileges` compares these.
         schemas: _,
         roles: _,
         grants: _,
         // These are compared one by one.
-        sequences: _,
-        tables: _,
-        views: _,
+        objects: _,
         file_policies: _,
         functions: _,
         triggers: _,
         service_triggers: _,
-        identities: _,
         index: _,
     } = before;
-    let mut types = list_different_keys(enums, &after.enums);
-    types.extend(list_different_keys(domains, &after.domains));
-    types.extend(list_different_keys(composite_types, &after.composite_types));
+    let mut types = before.enums().list_changed(after.enums());
+    types.extend(before.domains().list_changed(after.domains()));
+    types.extend(before.composite_types().list_changed(after.composite_types()));
     // A new type affects no existing table, unless a restored table already uses it.
     let has_only_new_types =
         types.iter().all(|key| !before.has_type(key) && before.list_type_users(key).is_empty());
@@ -276,7 +268,7 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         && *native_collections == after.native_collections
         && *service_policies == after.service_policies
         && *event_triggers == after.event_triggers
-        && *collations == after.collations
+        && before.collations() == after.collations()
 }
 
 /// Whether the models have the same roles, schemas and grants. A schema that only one of them has
@@ -296,5 +288,8 @@ fn has_same_privileges(before: &DefinitionModel, after: &DefinitionModel) -> boo
         (roles, grants)
     });
     // A restored table can have outlived its schema.
-    old == new && !different.iter().any(|it| before.has_table_in(it) && after.has_table_in(it))
+    old == new
+        && !different
+            .iter()
+            .any(|it| before.tables().has_any_in(it) && after.tables().has_any_in(it))
 }

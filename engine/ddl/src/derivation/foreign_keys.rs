@@ -59,7 +59,10 @@ pub(super) fn stores_numbers(
 pub(crate) fn is_key_to_id(model: &DefinitionModel, key: &ForeignKey) -> bool {
     !is_service_key(key)
         && key.partition.is_none()
-        && model.tables.get(&key.table).is_none_or(|target| key.references_id(&target.primary_key))
+        && model
+            .tables()
+            .get(&key.table)
+            .is_none_or(|target| key.references_id(&target.primary_key))
 }
 
 fn list_referenced<'k>(key: &'k ForeignKey, target: &'k ModelTable) -> &'k [String] {
@@ -86,7 +89,7 @@ pub(super) fn describe_foreign_key(
         Some((collection, _)) => (collection.to_owned(), vec!["id".to_owned()]),
         None => (
             model.name_collection(&key.table),
-            list_referenced(key, model.tables.get(&key.table)?).to_vec(),
+            list_referenced(key, model.tables().get(&key.table)?).to_vec(),
         ),
     };
     let has_reference = has_reference(model, table, key);
@@ -180,7 +183,7 @@ fn check_key_target(
         }
         return Ok(());
     }
-    let Some(target) = model.tables.get(&key.table) else {
+    let Some(target) = model.tables().get(&key.table) else {
         if key.partition.is_some() {
             let what = "a key from a partition to a table that SQL did not create";
             return Err(refuse(what, "Add it to the partitioned table."));
@@ -248,7 +251,7 @@ fn check_collations(
         let order = table.find_column(name)?.collation.as_named()?.order;
         order.is_nondeterministic().then_some(order)
     };
-    let target = model.tables.get(&key.table);
+    let target = model.tables().get(&key.table);
     for (at, name) in key.columns.iter().enumerate() {
         let other = target.and_then(|it| find_order(it, list_referenced(key, it).get(at)?));
         if find_order(table, name) != other {

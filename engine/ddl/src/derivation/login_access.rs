@@ -37,9 +37,9 @@ impl DefinitionModel {
             // Include only tables, views and domains. The interpreter looks up the owner only of
             // objects that can contain code.
             let key = match object {
-                ObjectName::Relation(key) if !self.sequences.contains_key(key) => key,
+                ObjectName::Relation(key) if !self.sequences().contains_key(key) => key,
                 ObjectName::Type(key)
-                    if self.domains.contains_key(key) && !self.has_relation(key) =>
+                    if self.domains().contains_key(key) && !self.has_relation(key) =>
                 {
                     key
                 }

@@ -127,10 +127,10 @@ impl CatalogDerivation {
             derivation.share_unaffected(earlier, differences)
         } else {
             derivation.graph.update_code(model, &compilation.compiled, None);
-            for key in model.tables.keys() {
+            for key in model.tables().keys() {
                 derivation.graph.update_table(model, key);
             }
-            model.tables.keys().collect()
+            model.tables().keys().collect()
         };
         derivation.derive_affected(&affected, excess_references);
         derivation
@@ -269,7 +269,7 @@ fn names_same_roles(before: &DefinitionModel, after: &DefinitionModel) -> bool {
 
 /// Whether a change can have taken a table beyond `REFERRERS_MAX` references.
 fn may_exceed_references(model: &DefinitionModel, differences: &TableDifferences<'_>) -> bool {
-    let tables = differences.stale.iter().filter_map(|key| model.tables.get(*key));
+    let tables = differences.stale.iter().filter_map(|key| model.tables().get(key));
     let targets: BTreeSet<_> = tables.flat_map(|it| &it.foreign_keys).map(|it| &it.table).collect();
     !differences.is_local
         && targets.into_iter().any(|it| model.list_keys_to(it).len() > REFERRERS_MAX)
@@ -279,11 +279,12 @@ fn may_exceed_references(model: &DefinitionModel, differences: &TableDifferences
 /// notes are grouped by referencing table.
 fn list_excess_references(model: &DefinitionModel) -> BTreeMap<FullName, Vec<PlanNote>> {
     let mut excess_references = BTreeMap::<_, Vec<_>>::new();
-    if model.tables.values().map(|table| table.foreign_keys.len()).sum::<usize>() <= REFERRERS_MAX {
+    if model.tables().values().map(|table| table.foreign_keys.len()).sum::<usize>() <= REFERRERS_MAX
+    {
         return excess_references;
     }
     let mut counts = BTreeMap::<&FullName, usize>::new();
-    for (key, table) in &model.tables {
+    for (key, table) in model.tables() {
         let distinct = list_distinct_keys(model, table).into_iter();
         for foreign_key in distinct.filter(|it| foreign_keys::has_reference(model, table, it)) {
             let count = counts.entry(&foreign_key.table).or_default();

@@ -122,7 +122,7 @@ impl NameGraph {
     pub(super) fn update_table(&mut self, model: &DefinitionModel, key: &FullName) {
         let name = NameHash::of(&key.name);
         let earlier = self.list_own_conditions(key);
-        let table = model.tables.get(key);
+        let table = model.tables().get(key);
         let policies = table.into_iter().flat_map(|table| list_conditions(&table.policies));
         let indexes = table.into_iter().flat_map(|table| &table.indexes);
         let sources = policies.chain(indexes.filter_map(|index| index.condition.as_deref()));
@@ -169,13 +169,13 @@ impl NameGraph {
         for condition in list_conditions(&model.file_policies) {
             add(NameHash::of(FILES_TABLE), &|| SqlCode::Condition(condition.to_owned()));
         }
-        for (key, view) in &model.views {
+        for (key, view) in model.views() {
             add(NameHash::of(&key.name), &|| SqlCode::Query(view.query.clone()));
         }
         for function in compiled.catalog().functions() {
             add(NameHash::of(function.name().1), &|| SqlCode::Function(Arc::clone(function)));
         }
-        for (key, domain) in &model.domains {
+        for (key, domain) in model.domains() {
             for check in &domain.checks {
                 add(NameHash::of_type(&key.name), &|| SqlCode::Condition(check.expression.clone()));
             }

@@ -114,7 +114,7 @@ fn add_policies(
 
 /// The layout of a table, of a native collection or of `storage.objects`.
 pub(super) fn find_layout(model: &DefinitionModel, key: &FullName) -> Option<Arc<TableLayout>> {
-    let table = model.tables.get(key).cloned().or_else(|| declare_implicit(model, key))?;
+    let table = model.tables().get(key).cloned().or_else(|| declare_implicit(model, key))?;
     let mut layout = TableLayout::new(model, key, table.clone());
     for foreign_key in list_distinct_keys(model, &table) {
         if !is_service_key(foreign_key) && !needs_lookup(model, &table, foreign_key) {

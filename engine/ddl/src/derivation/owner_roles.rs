@@ -105,13 +105,13 @@ impl DefinitionModel {
             usage.map(|(schema, _)| schema).chain([EXTENSIONS_SCHEMA]).collect();
         let reads_all = self.reads_all_data(role);
         if reads_all {
-            let all = self.tables.keys().map(|key| key.schema.as_str());
+            let all = self.tables().keys().map(|key| key.schema.as_str());
             schemas.extend(all.filter(|schema| is_app_schema(schema)));
         }
         let mut grants = Vec::new();
         let mut owned_collections = Vec::new();
         for (key, table) in
-            self.tables.iter().filter(|(key, _)| schemas.contains(key.schema.as_str()))
+            self.tables().iter().filter(|(key, _)| schemas.contains(key.schema.as_str()))
         {
             let is_owned = self.find_relation_owner(key).is_some_and(|it| grantees.contains(it));
             owned_collections.extend(is_owned.then(|| table.name_collection(key)));

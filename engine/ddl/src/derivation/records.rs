@@ -43,7 +43,7 @@ pub(crate) fn list_sequences<'k>(
     keys: impl Iterator<Item = &'k FullName>,
 ) -> Vec<SqlSequence> {
     let named = keys.filter(|key| !is_id_counter(model, key));
-    let sequences = named.filter_map(|key| model.sequences.get_key_value(key));
+    let sequences = named.filter_map(|key| model.sequences().get_key_value(key));
     let sequences = sequences.map(|(FullName { schema, name }, sequence)| SqlSequence {
         schema: schema.clone(),
         name: name.clone(),
@@ -60,7 +60,7 @@ pub(crate) fn describe_definitions(
     model: &DefinitionModel,
     sequences: Vec<SqlSequence>,
 ) -> SqlDefinitions {
-    let enums = model.enums.iter().map(|(FullName { schema, name }, labels)| SqlEnum {
+    let enums = model.enums().iter().map(|(FullName { schema, name }, labels)| SqlEnum {
         schema: schema.clone(),
         name: name.clone(),
         labels: labels.clone(),
@@ -77,7 +77,7 @@ pub(crate) fn describe_definitions(
     let schemas = schemas.chain(model.describe_storage_usage()).collect();
     SqlDefinitions {
         schemas,
-        collations: model.collations.values().map(|it| it.encode()).collect(),
+        collations: model.collations().values().map(|it| it.encode()).collect(),
         enums: enums.collect(),
         statement_timeouts_ms: model.statement_timeouts_ms.clone(),
         parameter_defaults: model.parameter_defaults.clone(),
@@ -85,7 +85,7 @@ pub(crate) fn describe_definitions(
         composite_types: describe_composite_types(model),
         sequences,
         functions: model.functions.iter().map(ModelFunction::encode).collect(),
-        views: model.views.iter().map(|(key, view)| view.encode(key)).collect(),
+        views: model.views().iter().map(|(key, view)| view.encode(key)).collect(),
         service_triggers: StoredTrigger::encode_sources(&model.service_triggers),
         service_trigger_states: StoredTrigger::encode_states(&model.service_triggers),
         api_settings: (model.api_settings != Default::default())
@@ -112,7 +112,7 @@ pub(crate) fn describe_definitions(
 }
 
 fn describe_domains(model: &DefinitionModel) -> Vec<SqlDomain> {
-    let domains = model.domains.iter().map(|(FullName { schema, name }, domain)| {
+    let domains = model.domains().iter().map(|(FullName { schema, name }, domain)| {
         let checks = domain.checks.iter().map(|check| SqlCheck {
             name: check.name.clone(),
             expression: substitute_value(&check.expression, "value"),
@@ -157,9 +157,9 @@ pub(crate) fn is_id_counter(model: &DefinitionModel, key: &FullName) -> bool {
 
 /// Whether the sequence has default options and fills the integer primary key that owns it.
 pub(crate) fn can_count_ids(model: &DefinitionModel, key: &FullName) -> bool {
-    let Some(sequence) = model.sequences.get(key) else { return false };
+    let Some(sequence) = model.sequences().get(key) else { return false };
     let id = sequence.owner.as_ref().and_then(|(table, column)| {
-        model.find_integer_id(model.tables.get(table)?).filter(|id| id.name == *column)
+        model.find_integer_id(model.tables().get(table)?).filter(|id| id.name == *column)
     });
     (sequence.start, sequence.increment, sequence.bounds) == (1, 1, None)
         && id.is_some_and(|id| id.source.sequence() == Some(key))
@@ -270,7 +270,7 @@ fn list_constraint_names(
 
 fn list_domain_columns(model: &DefinitionModel, table: &ModelTable) -> Vec<SqlDomainColumn> {
     let describe = |column: &ModelColumn| {
-        let key = column.column_type.named().filter(|key| model.domains.contains_key(*key))?;
+        let key = column.column_type.named().filter(|key| model.domains().contains_key(key))?;
         let is_generated = matches!(column.source, ValueSource::Generated(_));
         (!is_generated).then(|| SqlDomainColumn {
             column: column.name.clone(),
@@ -377,7 +377,7 @@ pub(crate) fn describe_column(
         .foreign_keys
         .iter()
         .filter(|key| key.columns == [column.name.as_str()] && has_reference(model, table, key));
-    let labels = base.named().and_then(|key| model.enums.get(key));
+    let labels = base.named().and_then(|key| model.enums().get(key));
     SqlColumn {
         name: column.name.clone(),
         sql_type: render_type(base),

@@ -31,7 +31,7 @@ impl DefinitionModel {
 
     /// The roles of users to whom policies for `authenticated` do not apply.
     pub(super) fn list_user_roles(&self) -> BTreeSet<String> {
-        let policies = self.tables.values().flat_map(|table| &table.policies);
+        let policies = self.tables().values().flat_map(|table| &table.policies);
         let mut roles = list_user_roles(policies.chain(&self.file_policies));
         roles.extend(self.list_resolved_roles().into_iter().map(str::to_owned));
         roles
@@ -68,7 +68,7 @@ impl DefinitionModel {
     /// Whether `key` is a table that `pg_read_all_data` covers. A materialized view is not: its
     /// query runs with its owner's rights, so it can hold rows of `auth.users` or the vault.
     pub(crate) fn is_open_to_readers(&self, key: &aerodb_sql::FullName) -> bool {
-        self.tables.contains_key(key)
+        self.tables().contains_key(key)
             && crate::model::names::is_app_schema(&key.schema)
             && self.find_query_view(key).is_none()
     }

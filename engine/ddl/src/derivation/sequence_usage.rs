@@ -40,7 +40,7 @@ impl DefinitionModel {
     ) -> Vec<SqlSequenceUsage> {
         let named = record.sequences.iter().map(|it| FullName::new(&it.schema, &it.name));
         let mut sequences = self.list_shared_sequences(tables);
-        sequences.extend(named.filter_map(|key| self.sequences.get_key_value(&key)));
+        sequences.extend(named.filter_map(|key| self.sequences().get_key_value(&key)));
         sequences.sort_by_key(|(key, _)| *key);
         sequences.dedup_by_key(|(key, _)| *key);
         self.describe_sequence_usage(&sequences)
@@ -60,7 +60,7 @@ impl DefinitionModel {
             let grants = &sequence.grants;
             let owner = sequence.owner.as_ref();
             let owning_column =
-                owner.and_then(|(table, name)| self.tables.get(table)?.find_column(name));
+                owner.and_then(|(table, name)| self.tables().get(table)?.find_column(name));
             let is_identity =
                 owning_column.is_some_and(|it| matches!(it.source, ValueSource::Identity { .. }));
             for (function, privileges) in FUNCTIONS {
@@ -104,7 +104,7 @@ impl DefinitionModel {
         let mut records = Vec::new();
         for &(key, sequence) in sequences {
             let identity_table = sequence.owner.as_ref().and_then(|(table, column)| {
-                let table = self.tables.get(table)?;
+                let table = self.tables().get(table)?;
                 matches!(table.find_column(column)?.source, ValueSource::Identity { .. })
                     .then_some(table)
             });
@@ -132,9 +132,9 @@ impl DefinitionModel {
     /// The collection's counter fills such a key without calling `nextval`, so the caller must deny
     /// the insert itself.
     pub(super) fn can_use_id_counter(&self, table: &FullName, grantees: &BTreeSet<&str>) -> bool {
-        let id = self.tables.get(table).and_then(|table| self.find_integer_id(table));
+        let id = self.tables().get(table).and_then(|table| self.find_integer_id(table));
         let Some(ValueSource::Sequence(key)) = id.map(|id| &id.source) else { return true };
-        let Some(sequence) = self.sequences.get(key) else { return true };
+        let Some(sequence) = self.sequences().get(key) else { return true };
         let can_advance = sequence.grants.without_closure_mark().iter().any(|grant| {
             grantees.contains(grant.role.as_str()) && NEXT_VALUE.contains(&grant.privilege)
         });

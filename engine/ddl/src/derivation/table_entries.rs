@@ -14,7 +14,7 @@ impl CatalogDerivation {
     /// The entries of the table `key`, for its own record.
     pub(crate) fn describe_access(&self, key: &FullName) -> SqlTableAccess {
         let model = &self.model;
-        let tables = [(key, &model.tables[key])];
+        let tables = [(key, model.tables().expect(key))];
         SqlTableAccess {
             closed_access: self.tables[key].translation.closed_access.clone(),
             client_rules: model.describe_client_rules(&tables).pop(),
@@ -39,7 +39,7 @@ impl CatalogDerivation {
         listed: &[&FullName],
     ) -> SqlDefinitions {
         let model = &self.model;
-        let tables: Vec<_> = listed.iter().map(|&key| (key, &model.tables[key])).collect();
+        let tables: Vec<_> = listed.iter().map(|&key| (key, model.tables().expect(key))).collect();
         SqlDefinitions {
             closed_access: self.list_closed_access(listed),
             client_rules: model.describe_client_rules(&tables),

@@ -10,14 +10,14 @@ use aerodb_sql::plan::logical::TypeRules;
 use aerodb_sql::{FullName, SqlCatalog, SqlResult};
 
 use super::codec::{encode_identity, encode_shared, encode_table};
-use crate::model::{CatalogIdentities, DefinitionModel, ObjectName};
+use crate::model::{DefinitionModel, ModelObjects, ObjectName};
 use crate::rendering::render_comment_target;
 
 /// Adds declarations and identities to catalog records, and assigns OIDs to new objects.
 pub(crate) struct RecordEncoder<'m> {
     model: &'m DefinitionModel,
     catalog: &'m SqlCatalog,
-    identities: CatalogIdentities,
+    identities: ModelObjects,
     /// The objects that belong to no table, such as types and functions.
     shared: Vec<ObjectName>,
     /// The objects of each table whose record is completed.
@@ -50,7 +50,7 @@ impl<'m> RecordEncoder<'m> {
         key: &FullName,
         record: &mut SqlTableSchema,
     ) -> SqlResult<()> {
-        let table = self.model.tables.get(key);
+        let table = self.model.tables().get(key);
         record.declaration = table.map(|table| Box::new(encode_table(self.model, key, table)));
         record.identities = self.encode_identities(&self.tables[key])?;
         Ok(())

@@ -51,7 +51,7 @@ pub(crate) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlR
             return Err(refuse("retyping a primary key to citext", "Drop the key first."));
         }
         let Some(sequence) = column.source.sequence() else { continue };
-        if !model.sequences.contains_key(sequence) {
+        if !model.sequences().contains_key(sequence) {
             return Err(report_missing_relation(sequence));
         }
     }
@@ -95,9 +95,9 @@ fn check_collations(table: &ModelTable) -> SqlResult<()> {
 
 /// Whether a column, attribute or domain has the built-in type `wanted`.
 fn stores_type(model: &DefinitionModel, wanted: &str) -> bool {
-    let fields = model.composite_types.values().flatten().map(|field| &field.1);
-    let columns = model.tables.values().flat_map(|it| &it.columns).map(|it| &it.column_type);
-    let mut types = fields.chain(columns).chain(model.domains.values().map(|it| &it.base));
+    let fields = model.composite_types().values().flatten().map(|field| &field.1);
+    let columns = model.tables().values().flat_map(|it| &it.columns).map(|it| &it.column_type);
+    let mut types = fields.chain(columns).chain(model.domains().values().map(|it| &it.base));
     types.any(|it| matches!(&it.element, ElementType::BuiltIn(name) if name == wanted))
 }
 
@@ -108,8 +108,8 @@ pub(crate) fn refuse_hidden_types(model: &DefinitionModel) -> SqlResult<()> {
         let is_hidden = ["public", EXTENSIONS_SCHEMA].into_iter().any(|schema| {
             let key = FullName::new(schema, name);
             model.has_type(&key)
-                || model.tables.contains_key(&key)
-                || model.views.contains_key(&key)
+                || model.tables().contains_key(&key)
+                || model.views().contains_key(&key)
                 || model.is_native(&key)
         });
         if is_hidden && stores_type(model, name) {
@@ -123,7 +123,7 @@ pub(crate) fn refuse_hidden_types(model: &DefinitionModel) -> SqlResult<()> {
 
 fn check_foreign_keys(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {
     for key in &table.foreign_keys {
-        let target = model.tables.get(&key.table);
+        let target = model.tables().get(&key.table);
         if is_service_key(key) {
             continue;
         }

@@ -62,11 +62,11 @@ impl<'s> SchemaAdvisor<'s> {
     ) -> SqlResult<Self> {
         let mut model = run_guarded(|| load_stored(stored)).map_err(|failure| failure.error)?;
         let find_query = |key: &FullName| Some((key.clone(), model.find_query_view(key)?));
-        let materialized_queries = model.tables.keys().filter_map(find_query).collect();
+        let materialized_queries = model.tables().keys().filter_map(find_query).collect();
         join_materialized_views(&mut model);
         let usage = SchemaUsage::bind(&model, schema.catalog(), predicates);
         let bind_view = |key: &FullName| (key.clone(), bind_relation(schema.catalog(), key));
-        let view_facts = model.views.keys().map(bind_view).collect();
+        let view_facts = model.views().keys().map(bind_view).collect();
         Ok(Self { stored, schema, model, materialized_queries, view_facts, usage })
     }
 
@@ -86,7 +86,7 @@ impl<'s> SchemaAdvisor<'s> {
         }
         let grants = self
             .model
-            .tables
+            .tables()
             .get(key)
             .into_iter()
             .flat_map(|table| table.grants.list(GrantObject::Itself));
@@ -133,12 +133,12 @@ impl<'s> SchemaAdvisor<'s> {
             readers.extend(tables.into_iter().map(|table| (table, condition)));
         }
         let mut findings = Vec::new();
-        for (key, table) in &self.model.tables {
+        for (key, table) in self.model.tables() {
             let is_reachable = table.grants.list_roles().any(|grantee| {
                 CLIENT_ROLES.iter().any(|role| self.can_reach(role, &key.schema, grantee))
             });
             // A materialized view cannot have row-level security.
-            if is_reachable && !table.has_row_security && !self.model.views.contains_key(key) {
+            if is_reachable && !table.has_row_security && !self.model.views().contains_key(key) {
                 let object = quote_key(key);
                 let needed_by = readers.get(key).map(|condition| condition.describe());
                 let enable = format!("alter table {object} enable row level security;");
@@ -238,7 +238,7 @@ impl<'s> SchemaAdvisor<'s> {
         is_unused: &BTreeMap<(String, String), bool>,
     ) -> Vec<SchemaFinding> {
         let mut fixes = Vec::new();
-        for (key, table) in &self.model.tables {
+        for (key, table) in self.model.tables() {
             let collection = self.model.name_collection(key);
             for index in table.indexes.iter().filter(|index| !index.restricts_rows()) {
                 // The storage-level (*native*) name is the SQL name without invalid characters.

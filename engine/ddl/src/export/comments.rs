@@ -18,7 +18,7 @@ const PUBLIC_COMMENT: &str = "standard public schema";
 pub(super) type ReplacedParts = BTreeSet<(FullName, Option<String>)>;
 
 fn list_commented(model: &DefinitionModel) -> impl Iterator<Item = (&ObjectName, &ObjectPart)> {
-    let objects = model.identities.iter();
+    let objects = model.objects.iter();
     objects.flat_map(|(object, it)| it.list_comments().map(move |(part, _)| (object, part)))
 }
 
@@ -35,7 +35,7 @@ fn render_current(
         return Ok(None);
     }
     let target = render_comment_target(model, catalog, object, part)?;
-    Ok(Some(render_comment(&target, model.identities.find_comment(object, part))))
+    Ok(Some(render_comment(&target, model.objects.find_comment(object, part))))
 }
 
 pub(super) fn dump_comments(
@@ -46,7 +46,7 @@ pub(super) fn dump_comments(
     for (object, part) in list_commented(model) {
         let Some(statement) = render_current(model, catalog, object, part)? else { continue };
         let is_table = matches!(object, ObjectName::Relation(key)
-            if model.tables.contains_key(key) && !model.views.contains_key(key));
+            if model.tables().contains_key(key) && !model.views().contains_key(key));
         if is_table && matches!(part.kind, PartKind::Whole | PartKind::Column) {
             statements.push(statement);
         } else {
@@ -67,7 +67,7 @@ pub(crate) fn render_app_comments(
         let is_copied = match object {
             ObjectName::Schema(name) => {
                 is_app_schema(name)
-                    && model.identities.find_comment(object, part) != Some(PUBLIC_COMMENT)
+                    && model.objects.find_comment(object, part) != Some(PUBLIC_COMMENT)
             }
             ObjectName::Relation(key) => {
                 !model.has_implied_parts(key)
@@ -86,11 +86,11 @@ pub(crate) fn render_app_comments(
 /// Whether `key` is a partition and a column of any table changes its type, which can remove the
 /// comments of the partition's indexes and constraints.
 fn may_lose_comments(old: &DefinitionModel, new: &DefinitionModel, key: &FullName) -> bool {
-    let is_partition = new.tables.values().any(|table| table.has_partition(key));
+    let is_partition = new.tables().values().any(|table| table.has_partition(key));
     is_partition
-        && new.tables.iter().any(|(name, table)| {
+        && new.tables().iter().any(|(name, table)| {
             table.columns.iter().any(|column| {
-                let before = old.tables.get(name).and_then(|it| it.find_column(&column.name));
+                let before = old.tables().get(name).and_then(|it| it.find_column(&column.name));
                 before.is_some_and(|it| !it.has_type_and_collation_of(column))
             })
         })
@@ -122,8 +122,8 @@ pub(super) fn diff_comments(
             }
             _ => false,
         };
-        let present = old.identities.find_comment(object, part);
-        if present != new.identities.find_comment(object, part) || is_replaced {
+        let present = old.objects.find_comment(object, part);
+        if present != new.objects.find_comment(object, part) || is_replaced {
             statements.extend(render_current(new, catalog, object, part)?);
         }
     }

@@ -34,10 +34,10 @@ impl DeclaredTable {
     /// Returns all SQL tables, keyed by the name of the collection that stores their rows.
     pub fn list(stored: &StoredCatalog) -> SqlResult<BTreeMap<String, Self>> {
         let model = load_model(stored)?;
-        let tables = model.tables.iter().map(|(key, table)| Self {
+        let tables = model.tables().iter().map(|(key, table)| Self {
             key: key.clone(),
             declaration: encode_table(&model, key, table),
-            is_materialized_view: model.views.contains_key(key),
+            is_materialized_view: model.views().contains_key(key),
             is_published: model.is_published(key),
         });
         Ok(tables.map(|table| (model.name_collection(&table.key), table)).collect())

@@ -58,9 +58,9 @@ pub fn diff_catalogs(from: &StoredCatalog, to: &StoredCatalog) -> SqlResult<Sche
     let from = &apply_renames(from, &statements)?;
     let old = &load_model(from)?;
     // A materialized view is listed as both a table and a view, and is compared as a view.
-    let tables = old.tables.iter().filter(|(key, _)| !old.views.contains_key(*key));
+    let tables = old.tables().iter().filter(|(key, _)| !old.views().contains_key(key));
     let tables = tables.filter_map(|(key, table)| {
-        Some((key, diff_columns(new, key, table, new.tables.get(key)?)))
+        Some((key, diff_columns(new, key, table, new.tables().get(key)?)))
     });
     let mut pair = CatalogPair {
         old,
@@ -82,7 +82,7 @@ pub fn diff_catalogs(from: &StoredCatalog, to: &StoredCatalog) -> SqlResult<Sche
     // The script states the privileges of its new objects, to which defaults must add nothing.
     let defaults = render_custom_defaults(new, "grant");
     let creates_objects = statements.iter().any(|it| it.starts_with("create "))
-        || new.sequences.keys().any(|key| !old.sequences.contains_key(key));
+        || new.sequences().keys().any(|key| !old.sequences().contains_key(key));
     if creates_objects || defaults != render_custom_defaults(old, "grant") {
         statements = [render_custom_defaults(old, "revoke"), statements, defaults].concat();
     }
@@ -98,10 +98,13 @@ pub fn diff_catalogs(from: &StoredCatalog, to: &StoredCatalog) -> SqlResult<Sche
 /// An enum counts as renamed if a new one in its schema has the same labels. A wrong guess is
 /// harmless, because the rest of the diff starts from its result.
 fn list_enum_renames(old: &DefinitionModel, new: &DefinitionModel) -> Vec<String> {
-    let mut added: Vec<_> =
-        new.enums.iter().filter(|(key, _)| !old.has_type(key) && !old.has_relation(key)).collect();
+    let mut added: Vec<_> = new
+        .enums()
+        .iter()
+        .filter(|(key, _)| !old.has_type(key) && !old.has_relation(key))
+        .collect();
     let mut statements = Vec::new();
-    for (key, labels) in old.enums.iter().filter(|(key, _)| !new.has_type(key)) {
+    for (key, labels) in old.enums().iter().filter(|(key, _)| !new.has_type(key)) {
         let position =
             added.iter().position(|(to, same)| to.schema == key.schema && *same == labels);
         if let Some(position) = position {
@@ -219,11 +222,11 @@ impl CatalogPair<'_> {
                 ));
             }
         }
-        for (key, sequence) in &self.old.sequences {
+        for (key, sequence) in self.old.sequences() {
             let loses_owner = sequence.owner.as_ref().is_some_and(|(table, column)| {
-                self.new.tables.get(table).is_none_or(|it| it.find_column(column).is_none())
+                self.new.tables().get(table).is_none_or(|it| it.find_column(column).is_none())
             });
-            if !loses_owner && !self.new.sequences.contains_key(key) {
+            if !loses_owner && !self.new.sequences().contains_key(key) {
                 self.warnings.push(format!(
                     "sequence {} no longer exists; if it was renamed, use RENAME to keep its value",
                     describe_key(key)
@@ -274,7 +277,7 @@ impl CatalogPair<'_> {
                 }
                 Some(vec![statement])
             }
-            ObjectKind::Sequence => self.new.sequences.get(key).map(|it| {
+            ObjectKind::Sequence => self.new.sequences().get(key).map(|it| {
                 let name = quote_key(key);
                 let start = it.start;
                 let step = it.increment;
@@ -290,7 +293,7 @@ impl CatalogPair<'_> {
                 }
                 vec![statement]
             }),
-            ObjectKind::Type if self.old.composite_types.contains_key(key) => None,
+            ObjectKind::Type if self.old.composite_types().contains_key(key) => None,
             // An enum, domain or collation is never replaced, because that would drop its columns.
             ObjectKind::Type | ObjectKind::Collation => {
                 Some(self.render_added_labels(key).unwrap_or_else(|| {
@@ -307,8 +310,8 @@ impl CatalogPair<'_> {
     /// Returns `ALTER TYPE ... ADD VALUE` statements, or `None` unless the type is an enum that has
     /// only gained labels.
     fn render_added_labels(&self, key: &FullName) -> Option<Vec<String>> {
-        let old = self.old.enums.get(key)?;
-        let new = self.new.enums.get(key)?;
+        let old = self.old.enums().get(key)?;
+        let new = self.new.enums().get(key)?;
         let keeps_old_labels = new.iter().filter(|label| old.contains(label)).eq(old);
         if !keeps_old_labels {
             return None;
@@ -333,12 +336,12 @@ impl CatalogPair<'_> {
         if object.kind == ObjectKind::EventTrigger {
             // An event trigger may enable row-level security on new tables. If one of them should
             // have none, the trigger is dropped first and created again at the end.
-            let mut tables = self.new.tables.iter();
+            let mut tables = self.new.tables().iter();
             return tables
-                .any(|(key, it)| !it.has_row_security && !self.old.tables.contains_key(key));
+                .any(|(key, it)| !it.has_row_security && !self.old.tables().contains_key(key));
         }
         if object.kind == ObjectKind::ForeignKey
-            && let Some(table) = self.old.tables.get(&object.key)
+            && let Some(table) = self.old.tables().get(&object.key)
             && let Some(foreign_key) = table.foreign_keys.iter().find(|it| it.name == object.detail)
             && self.loses_referenced_key(foreign_key, dropped)
         {
@@ -364,7 +367,7 @@ impl CatalogPair<'_> {
         if self.tables.get(target).is_some_and(|table| table.changes_key) {
             return true;
         }
-        let Some(table) = self.old.tables.get(target) else { return false };
+        let Some(table) = self.old.tables().get(target) else { return false };
         let referred: BTreeSet<_> = foreign_key.referred.iter().map(String::as_str).collect();
         table.indexes.iter().any(|index| {
             let is_referenced = if referred.is_empty() {

@@ -112,7 +112,7 @@ pub fn plan_dump(
                  '{PUBLICATION}') then\n    create publication {PUBLICATION};\n  end if;\nend $$"
             ));
         }
-        if object.kind == ObjectKind::View && model.tables.contains_key(&object.key) {
+        if object.kind == ObjectKind::View && model.tables().contains_key(&object.key) {
             object.create[0].push_str("\nwith no data");
             refreshes.push(format!("refresh materialized view {}", quote_key(&object.key)));
         }
@@ -158,13 +158,13 @@ pub fn plan_dump(
 }
 
 fn add_data_sources(model: &DefinitionModel, plan: &mut DumpPlan) {
-    let tables = model.tables.keys().filter(|key| !model.views.contains_key(*key));
+    let tables = model.tables().keys().filter(|key| !model.views().contains_key(key));
     plan.tables.extend(tables.map(|key| DumpedTable {
         collection: model.name_collection(key),
         name: quote_key(key),
         is_schemaless: false,
     }));
-    for (key, sequence) in &model.sequences {
+    for (key, sequence) in model.sequences() {
         let owner = sequence.owner.as_ref().filter(|_| is_id_counter(model, key));
         plan.sequences.push(DumpedSequence {
             expression: quote_string(&quote_key(key)),
@@ -199,7 +199,7 @@ fn detach_calling_defaults(
         let can_stay = names.is_ok_and(|names| {
             !names.dependencies().any(|it| matches!(it, CatalogObject::Function { .. }))
         });
-        if !can_stay && let Some(table) = model.tables.get_mut(&default.parent) {
+        if !can_stay && let Some(table) = model.objects.tables_mut().get_mut(&default.parent) {
             table.require_column(&default.name)?.source = ValueSource::Plain;
             statements.push(format!(
                 "alter table {} alter {} set default {}",
@@ -290,7 +290,7 @@ fn close_restricted(model: &DefinitionModel, restrictions: &[NativeRestriction])
     let mut statements = Vec::new();
     for (NativeRestriction { collection, name, operation }, number) in restrictions.iter().zip(1..)
     {
-        let table = model.tables.keys().find(|key| model.name_collection(key) == *collection);
+        let table = model.tables().keys().find(|key| model.name_collection(key) == *collection);
         let Some(key) = table.or((collection == "_objects").then_some(&files)) else { continue };
         let (name, operation) = (format!("closed {number}: {name}"), (*operation).to_owned());
         let policy = admit_nothing(PolicyStatement { name, operation, ..Default::default() });
@@ -304,7 +304,7 @@ fn close_restricted(model: &DefinitionModel, restrictions: &[NativeRestriction])
 
 /// Whether the object needs something that not every PostgreSQL server has.
 fn is_optional(model: &DefinitionModel, object: &SchemaObject) -> bool {
-    let table = model.tables.get(&object.key);
+    let table = model.tables().get(&object.key);
     match object.kind {
         // Other methods need extensions, and operator classes that are not stored.
         ObjectKind::Index => table.into_iter().flat_map(|table| &table.indexes).any(|index| {
@@ -325,10 +325,10 @@ fn list_lost_settings(model: &DefinitionModel) -> Vec<String> {
     let settings = model.list_custom_settings();
     let mut omissions: Vec<_> =
         settings.map(|name| format!("setting {name}: its value is not stored")).collect();
-    for (name, _) in model.identities.list_inert_publications() {
+    for (name, _) in model.objects.list_inert_publications() {
         omissions.push(format!("publication {name}: create it again if you need it"));
     }
-    let tables = model.tables.iter().filter(|(_, table)| table.has_client_history);
+    let tables = model.tables().iter().filter(|(_, table)| table.has_client_history);
     omissions.extend(tables.map(|(key, _)| format!("the history of {}", describe_key(key))));
     omissions
 }
@@ -336,7 +336,7 @@ fn list_lost_settings(model: &DefinitionModel) -> Vec<String> {
 /// A partitioned table becomes an ordinary one, whose foreign keys would apply to all of its rows.
 fn list_partition_keys(model: &DefinitionModel) -> Vec<String> {
     let mut omissions = Vec::new();
-    for key in model.tables.values().flat_map(|table| &table.foreign_keys) {
+    for key in model.tables().values().flat_map(|table| &table.foreign_keys) {
         let Some(partition) = &key.partition else { continue };
         omissions.push(format!(
             "foreign key {} on partition {}: use pg_dump to keep partitions",

@@ -48,9 +48,9 @@ fn list_used_names(model: &DefinitionModel) -> BTreeSet<QualifiedName> {
     for definition in model.list_definitions(|_, _| true) {
         facts.merge(&definition.collect_facts());
     }
-    let columns = model.tables.values().flat_map(|it| &it.columns).map(|it| &it.column_type);
-    let fields = model.composite_types.values().flatten().map(|field| &field.1);
-    let bases = model.domains.values().map(|domain| &domain.base);
+    let columns = model.tables().values().flat_map(|it| &it.columns).map(|it| &it.column_type);
+    let fields = model.composite_types().values().flatten().map(|field| &field.1);
+    let bases = model.domains().values().map(|domain| &domain.base);
     let types: BTreeSet<String> = columns.chain(fields).chain(bases).map(render_type).collect();
     for written in types {
         facts.merge(&CodeFacts::of_expression(&format!("null::{written}")));
@@ -59,7 +59,7 @@ fn list_used_names(model: &DefinitionModel) -> BTreeSet<QualifiedName> {
     let relations = facts.relations().map(|it| QualifiedName { name: String::new(), ..it.clone() });
     let mut names: BTreeSet<QualifiedName> = relations.collect();
     names.extend(facts.calls.into_iter().chain(facts.types));
-    for index in model.tables.values().flat_map(|table| &table.indexes) {
+    for index in model.tables().values().flat_map(|table| &table.indexes) {
         let classes = index.keys.iter().map(|key| key.operator_class.as_str());
         let used = classes.chain((!index.operators.is_empty()).then_some("exclude"));
         names.extend(used.map(|name| QualifiedName { schema: None, name: name.to_owned() }));

@@ -80,14 +80,16 @@ fn compile_schema(stored: &StoredCatalog) -> SqlResult<CopyOnWrite<SqlSchema>> {
 /// Gives the query of each materialized view the name of its table, and removes its guard. So a key
 /// that is both a table and a view is a materialized view.
 fn join_materialized_views(model: &mut DefinitionModel) {
-    let keys: Vec<_> = model.tables.keys().cloned().collect();
+    let keys: Vec<_> = model.tables().keys().cloned().collect();
     for key in keys {
-        let Some(view) = model.find_query_view(&key).and_then(|it| model.views.remove(&it)) else {
+        let Some(view) =
+            model.find_query_view(&key).and_then(|it| model.objects.views_mut().remove(&it))
+        else {
             continue;
         };
         let collection = model.name_collection(&key);
         model.triggers.remove(&collection);
-        model.views.insert(key, view);
+        model.objects.views_mut().insert(key, view);
     }
     model.schemas.remove(MATERIALIZED_SCHEMA);
 }

@@ -105,13 +105,13 @@ pub(super) fn add_needs(
         let identity = (object.kind, object.key.clone(), object.detail.clone());
         object.needs = bound.remove(&identity).unwrap_or_default();
         if object.kind == ObjectKind::Type {
-            let base = model.domains.get(&object.key).map(|domain| &domain.base);
-            let fields = model.composite_types.get(&object.key).into_iter().flatten();
+            let base = model.domains().get(&object.key).map(|domain| &domain.base);
+            let fields = model.composite_types().get(&object.key).into_iter().flatten();
             let types = fields.map(|(_, field)| field).chain(base);
             object.needs.relations.extend(types.filter_map(|it| it.named()).cloned());
         } else if object.kind == ObjectKind::Trigger {
             object.needs.relations.insert(object.key.clone());
-        } else if let Some(table) = model.tables.get(&object.key) {
+        } else if let Some(table) = model.tables().get(&object.key) {
             add_table_needs(table, object);
         }
     }
@@ -130,7 +130,7 @@ fn identify_owner(
         DefinitionKind::Policy => (ObjectKind::Policy, parent, name),
         DefinitionKind::Check => (ObjectKind::Constraint, parent, name),
         DefinitionKind::Index => {
-            let table = model.tables.get(&parent);
+            let table = model.tables().get(&parent);
             let index = table.and_then(|table| table.indexes.iter().find(|it| it.name == name));
             (index.map_or(ObjectKind::Index, classify_index), parent, name)
         }

@@ -106,19 +106,19 @@ pub(super) fn list_objects(
 ) -> SqlResult<Vec<SchemaObject>> {
     let mut objects = Vec::new();
     add_roles_and_schemas(model, &mut objects);
-    objects.extend(model.collations.iter().map(|(key, collation)| {
+    objects.extend(model.collations().iter().map(|(key, collation)| {
         let drop = format!("drop collation {}", quote_key(key));
         SchemaObject::new((ObjectKind::Collation, key, ""), render_collation(collation), drop)
     }));
     add_types(model, &mut objects);
     add_sequences(model, &mut objects);
-    for (key, table) in &model.tables {
-        if !model.views.contains_key(key) {
+    for (key, table) in model.tables() {
+        if !model.views().contains_key(key) {
             add_table(model, key, table, &mut objects);
         }
         add_constraints(key, table, &mut objects);
     }
-    objects.extend(model.views.iter().map(|(key, view)| describe_view(model, key, view)));
+    objects.extend(model.views().iter().map(|(key, view)| describe_view(model, key, view)));
     objects.extend(list_policies(model).map(|(key, policy)| describe_policy(&key, policy)));
     super::routines::add_routines(model, &mut objects)?;
     super::privileges::add_privileges(model, &mut objects);
@@ -130,7 +130,7 @@ pub(super) fn list_policies(
     model: &DefinitionModel,
 ) -> impl Iterator<Item = (FullName, &PolicyStatement)> {
     let files = (FullName::new("storage", "objects"), &model.file_policies);
-    let tables = model.tables.iter().map(|(key, table)| (key, &table.policies));
+    let tables = model.tables().iter().map(|(key, table)| (key, &table.policies));
     let all = tables.chain(&model.service_policies).map(|(key, all)| (key.clone(), all));
     all.chain([files]).flat_map(|(key, all)| all.iter().map(move |policy| (key.clone(), policy)))
 }
@@ -185,18 +185,18 @@ fn add_types(model: &DefinitionModel, objects: &mut Vec<SchemaObject>) {
             format!("drop {word} {name}"),
         ));
     };
-    for (key, labels) in &model.enums {
+    for (key, labels) in model.enums() {
         let labels: Vec<_> = labels.iter().map(|label| quote_string(label)).collect();
         add("type", key, format!("enum ({})", labels.join(", ")));
     }
-    for (key, domain) in &model.domains {
+    for (key, domain) in model.domains() {
         let mut definition = render_type(&domain.base);
         definition.extend(domain.is_not_null.then_some(" not null"));
         definition.extend(domain.default.iter().map(|default| format!(" default {default}")));
         definition.extend(domain.checks.iter().map(|it| format!("\n  {}", render_check(it))));
         add("domain", key, definition);
     }
-    for (key, fields) in &model.composite_types {
+    for (key, fields) in model.composite_types() {
         let render =
             |(name, it): &(String, ColumnType)| format!("{} {}", quote_name(name), render_type(it));
         add("type", key, format!("({})", fields.iter().map(render).collect::<Vec<_>>().join(", ")));
@@ -206,7 +206,7 @@ fn add_types(model: &DefinitionModel, objects: &mut Vec<SchemaObject>) {
 /// Unlike project files, which define it together with its column, a script must state the type of
 /// a sequence.
 fn render_sequence_options(model: &DefinitionModel, key: &FullName) -> String {
-    let Some(sequence) = model.sequences.get(key) else { return String::new() };
+    let Some(sequence) = model.sequences().get(key) else { return String::new() };
     let type_name = model.find_sequence_type(key);
     let type_range = model.find_sequence_type_range(key);
     let (minimum, maximum) = model.find_sequence_range(key).into_inner();
@@ -232,10 +232,10 @@ fn render_sequence_options(model: &DefinitionModel, key: &FullName) -> String {
 }
 
 fn add_sequences(model: &DefinitionModel, objects: &mut Vec<SchemaObject>) {
-    let columns = model.tables.values().flat_map(|table| &table.columns);
+    let columns = model.tables().values().flat_map(|table| &table.columns);
     let identities = columns.filter(|it| matches!(it.source, ValueSource::Identity { .. }));
     let identities: BTreeSet<_> = identities.filter_map(|it| it.source.sequence()).collect();
-    for (key, sequence) in model.sequences.iter().filter(|(key, _)| !identities.contains(key)) {
+    for (key, sequence) in model.sequences().iter().filter(|(key, _)| !identities.contains(key)) {
         let name = quote_key(key);
         objects.push(SchemaObject::new(
             (ObjectKind::Sequence, key, ""),
@@ -335,7 +335,7 @@ pub(super) fn remove_form_marks(index: &ModelIndex) -> ModelIndex {
 }
 
 fn describe_view(model: &DefinitionModel, key: &FullName, view: &ModelView) -> SchemaObject {
-    let (name, is_materialized) = (quote_key(key), model.tables.contains_key(key));
+    let (name, is_materialized) = (quote_key(key), model.tables().contains_key(key));
     let kind = if is_materialized { "materialized view" } else { "view" };
     let mut head = format!("create {kind} {name}");
     if !view.columns.is_empty() {

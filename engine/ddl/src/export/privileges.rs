@@ -31,7 +31,7 @@ pub(super) fn name_backend_roles(model: &mut DefinitionModel) {
         }
         grants.remove_if(|grant| grant.role == BACKEND_ROLE);
     };
-    for sequence in model.sequences.values_mut() {
+    for sequence in model.objects.sequences_mut().values_mut() {
         sequence.grants.remove_closure_mark();
     }
     model.edit_all_grants(replace);
@@ -138,7 +138,7 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
         let target = format!("schema {}", quote_name(schema));
         objects.push(describe_privileges(&name_global(schema), &target, grants));
     }
-    for (key, table) in &model.tables {
+    for (key, table) in model.tables() {
         let implied: &[Privilege] = if key.schema == "public" { &ROW_OPERATIONS } else { &[] };
         let mut object = describe_relation_privileges("table", key, implied, &table.grants);
         object.create.extend(table.grants.render_columns(key));
@@ -146,7 +146,7 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
         revoke_from_custom_roles(&mut object, on_columns.map(|grant| &grant.role));
         objects.push(object);
     }
-    for (key, view) in model.views.iter().filter(|(key, _)| !model.tables.contains_key(*key)) {
+    for (key, view) in model.views().iter().filter(|(key, _)| !model.tables().contains_key(key)) {
         let mut grants = view.grants.clone();
         // Clients cannot write to the table of a definer view here, but in PostgreSQL they could.
         let is_safe = |operation: &str| {
@@ -155,7 +155,7 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
         grants.remove_if(|grant| !is_safe(grant.privilege));
         objects.push(describe_relation_privileges("table", key, &ROW_OPERATIONS, &grants));
     }
-    for (key, sequence) in &model.sequences {
+    for (key, sequence) in model.sequences() {
         let grants = &sequence.grants;
         objects.push(describe_relation_privileges("sequence", key, &SEQUENCE_PRIVILEGES, grants));
     }

@@ -28,9 +28,9 @@ pub struct TableRelationship {
 /// The foreign keys of all tables, except those to `auth.users`.
 pub fn list_relationships(stored: &StoredCatalog) -> SqlResult<Vec<TableRelationship>> {
     let (model, mut relationships) = (load_model(stored)?, Vec::new());
-    for (key, table) in &model.tables {
+    for (key, table) in model.tables() {
         for foreign_key in table.list_whole_keys() {
-            let referenced_columns = match model.tables.get(&foreign_key.table) {
+            let referenced_columns = match model.tables().get(&foreign_key.table) {
                 None if !model.is_native(&foreign_key.table) => continue,
                 _ if !foreign_key.referred.is_empty() => foreign_key.referred.clone(),
                 Some(target) => target.primary_key.clone(),

@@ -58,7 +58,7 @@ fn split_lines(source: &str) -> BTreeSet<&str> {
 fn render_sources(mut model: DefinitionModel) -> BTreeMap<String, String> {
     remove_incidental_parts(&mut model);
     let mut sources = BTreeMap::from([("the database".to_owned(), render_definitions(&model))]);
-    for (key, table) in &model.tables {
+    for (key, table) in model.tables() {
         let order = list_names(table.columns.iter().map(|column| &column.name));
         let source = format!("{}column order: {order}", render_table(&model, key, table));
         sources.insert(format!("table {}", describe_key(key)), source);
@@ -80,13 +80,13 @@ fn remove_incidental_parts(model: &mut DefinitionModel) {
     model.api_settings.private_logins.clear();
     // A script spells out implied privileges and publications. The diff compares their effect.
     model.grants.remove_if(|grant| matches!(grant.object, GrantObject::Schema(_)));
-    for sequence in model.sequences.values_mut() {
+    for sequence in model.objects.sequences_mut().values_mut() {
         sequence.grants.remove_if(|_| true);
         sequence
             .grants
             .grant(GrantObject::Itself, GrantSet::of_open_sequence().list(GrantObject::Itself));
     }
-    for table in model.tables.values_mut() {
+    for table in model.objects.tables_mut().values_mut() {
         table.is_published = false;
         table.collection = None;
         // Whether an integer is stored as a number or as a document ID depends on whether the table

@@ -125,7 +125,7 @@ impl MigrationPlanner<'_, '_> {
         let verb = cursor.eat_any(&["insert into", "copy", "update", "delete from"]);
         let is_insert = verb.is_some_and(|it| INSERT_VERBS.contains(&it));
         let target =
-            verb.and_then(|_| cursor.read_key().ok()).filter(|it| model.tables.contains_key(it));
+            verb.and_then(|_| cursor.read_key().ok()).filter(|it| model.tables().contains_key(it));
         let catalog = compiled.catalog();
         let has_statement_trigger = target
             .as_ref()
@@ -144,7 +144,7 @@ impl MigrationPlanner<'_, '_> {
         let functions = catalog.functions();
         let written_by_functions: BTreeSet<_> =
             functions.flat_map(|it| &it.facts().writes).map(|it| &it.name).collect();
-        for key in model.tables.keys() {
+        for key in model.tables().keys() {
             let collection = model.name_collection(key);
             let is_direct = facts.writes.iter().any(|it| it.can_mean(&key.schema, &key.name));
             let is_target = target.as_ref() == Some(&collection);
@@ -269,7 +269,7 @@ fn split_insert(
     let key = &listed.table;
 
     // A table that SQL did not create, such as `auth.users`, is divided only in replica mode.
-    let table = derivation.model.tables.get(key);
+    let table = derivation.model.tables().get(key);
     // With a foreign key to its own table, a row could reference one in a later part.
     let is_recursive = table.is_some_and(|it| it.foreign_keys.iter().any(|it| it.table == *key));
     if (table.is_none() && !is_replica) || is_recursive {
@@ -317,7 +317,7 @@ fn read_batched_write(
     let verb = cursor.eat_any(&["update", "delete from"])?;
     cursor.eat("only");
     let key = cursor.read_key().ok()?;
-    let table = model.tables.get(&key)?;
+    let table = model.tables().get(&key)?;
     let column = table.primary_key.first()?;
     // A cascade within the table would delete rows that later batches still have to match.
     let is_recursive = verb != "update" && table.foreign_keys.iter().any(|it| it.table == key);

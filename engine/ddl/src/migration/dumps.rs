@@ -225,7 +225,7 @@ pub(super) fn order_deletions(model: &DefinitionModel, statements: &mut [ScriptS
             emptied[start..].iter().take(DELETIONS_MAX).map_while(Option::as_ref).collect();
         let mut referenced: BTreeSet<&FullName> = BTreeSet::new();
         for &key in &pending {
-            let Some(table) = model.tables.get(key) else { continue };
+            let Some(table) = model.tables().get(key) else { continue };
             let targets = table.foreign_keys.iter().map(|foreign| &foreign.table);
             referenced.extend(targets.filter(|target| *target != key));
         }
@@ -257,7 +257,7 @@ pub(super) fn list_postponed_keys(
     let mut additions = Vec::new();
     let mut resets = Vec::new();
     for (key, (first, _)) in &inserts {
-        let Some(table) = model.tables.get(key) else { continue };
+        let Some(table) = model.tables().get(key) else { continue };
         let record = describe_table(model, key, table);
         for foreign in &table.foreign_keys {
             let Some((_, last)) = inserts.get(&foreign.table) else { continue };

@@ -38,7 +38,7 @@ impl KeyChange<'_> {
             || changes_id_counter(&old.record, &new.record)
             || conversion.is_some_and(|it| new.record.primary_key.contains(&it.column));
         // References would fail while the rows that they point to are missing.
-        let keys = model.tables.values().flat_map(|table| &table.foreign_keys);
+        let keys = model.tables().values().flat_map(|table| &table.foreign_keys);
         let own = old.table.foreign_keys.iter().chain(&new.table.foreign_keys);
         let mut needing_rows = keys.filter(|key| is_key_to_id(model, key)).chain(own);
         let edits = &new.table.column_edits;

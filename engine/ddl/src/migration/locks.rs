@@ -77,7 +77,7 @@ impl MigrationPlanner<'_, '_> {
         for key in unlocked {
             let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
             // Creating or renaming a table locks it.
-            if !stored.model.tables.contains_key(&key) {
+            if !stored.model.tables().contains_key(&key) {
                 let name = describe_key(&key);
                 self.warn(format!("LOCK is ignored for \"{name}\", which is not a stored table"))?;
             }

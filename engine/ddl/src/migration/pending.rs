@@ -48,7 +48,7 @@ impl PendingDefinitions {
         }
         let has_new_keys =
             reader.model.list_edited_tables(&previous).into_iter().any(|(key, table)| {
-                previous.tables.get(key).is_some_and(|previous| may_change_keys(previous, table))
+                previous.tables().get(key).is_some_and(|previous| may_change_keys(previous, table))
                     && populated.contains(&table.name_collection(key))
             });
         let may_rewrite = has_new_keys || may_change_rows(&old, &mut reader, populated);
@@ -96,7 +96,7 @@ fn may_change_rows(
         is_incremental: true,
     };
     for key in collections.list_differences(&old.collections, Arc::ptr_eq) {
-        let Some((table, collection)) = model.tables.get(key).zip(collections.get(key)) else {
+        let Some((table, collection)) = model.tables().get(key).zip(collections.get(key)) else {
             continue;
         };
         let Some(stored) = old.tables.get(key) else { continue };

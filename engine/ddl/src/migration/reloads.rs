@@ -58,7 +58,7 @@ impl ReloadFinder {
     ) -> Option<usize> {
         let parent = self.deletions.get(&index)?;
         let mut end: Option<&usize> = None;
-        for (key, table) in &model.tables {
+        for (key, table) in model.tables() {
             if table.foreign_keys.iter().any(|foreign| foreign.table == *parent)
                 && populated.contains(&model.name_collection(key))
             {

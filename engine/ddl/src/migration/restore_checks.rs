@@ -38,7 +38,7 @@ pub fn list_restore_checks(
         let derivation = StoredState::load(stored)?.derivation;
         let mut checks = Vec::new();
         let model = &derivation.model;
-        for name in model.tables.keys() {
+        for name in model.tables().keys() {
             let collection = model.name_collection(name);
             let collection: &str = &collection;
             let is_restored = collections.contains(&collection);

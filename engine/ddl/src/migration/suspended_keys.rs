@@ -51,7 +51,7 @@ pub(super) fn list_suspensions(statements: &[ScriptStatement<'_>]) -> Vec<KeySus
 
 /// Whether code with these `facts` could run the `ON DELETE` or `ON UPDATE` action of `key`.
 fn can_start_action(model: &DefinitionModel, key: &ForeignKey, facts: &CodeFacts) -> bool {
-    let referenced = match model.tables.get(&key.table) {
+    let referenced = match model.tables().get(&key.table) {
         Some(table) if key.referred.is_empty() => &table.primary_key,
         _ => &key.referred,
     };
@@ -82,7 +82,7 @@ impl MigrationPlanner<'_, '_> {
             facts.merge(&CodeFacts::of_script(statement.text));
         }
         stored.derivation.compiled.catalog().add_reachable_code(&mut facts);
-        for key in stored.model.tables.values().flat_map(|table| &table.foreign_keys) {
+        for key in stored.model.tables().values().flat_map(|table| &table.foreign_keys) {
             if tables.contains(&&key.table) && can_start_action(&stored.model, key, &facts) {
                 return Err(first.locate_error(refuse_suspension(&key.name)));
             }

@@ -24,7 +24,7 @@ const ALTERNATIVE: &str = "Use DELETE.";
 
 /// The other tables that have a foreign key to the table `key`.
 fn list_referencing<'m>(model: &'m DefinitionModel, key: &FullName) -> Vec<&'m FullName> {
-    let others = model.tables.iter().filter(|(other, _)| *other != key);
+    let others = model.tables().iter().filter(|(other, _)| *other != key);
     let found = others.filter(|(_, table)| table.foreign_keys.iter().any(|it| it.table == *key));
     found.map(|(other, _)| other).collect()
 }
@@ -73,7 +73,7 @@ fn read_truncated_table(
 ) -> SqlResult<FullName> {
     let is_only = cursor.is_at("only");
     let key = cursor.read_table()?;
-    if is_only && model.tables.get(&key).is_some_and(|table| table.partitioning.is_some()) {
+    if is_only && model.tables().get(&key).is_some_and(|table| table.partitioning.is_some()) {
         let message = "cannot truncate only a partitioned table; remove ONLY";
         return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message));
     }
@@ -87,7 +87,7 @@ fn find_restarted<'m>(
 ) -> SqlResult<&'m FullName> {
     let key = &restart.relation;
     let Some(name) = &restart.column else { return Ok(key) };
-    let table = model.tables.get(key).ok_or_else(|| report_missing_relation(key))?;
+    let table = model.tables().get(key).ok_or_else(|| report_missing_relation(key))?;
     if let Some(ValueSource::Identity { sequence, .. }) =
         table.find_column(name).map(|it| &it.source)
     {
@@ -127,7 +127,7 @@ impl MigrationPlanner<'_, '_> {
             return Ok(());
         }
         let key = find_restarted(model, &restart)?;
-        let sequence = model.sequences.get(key).ok_or_else(|| report_missing_relation(key))?;
+        let sequence = model.sequences().get(key).ok_or_else(|| report_missing_relation(key))?;
         self.catalog.author.require_owner(model, key)?;
         let value = restart.value.unwrap_or(sequence.start);
         check_restart(model, key, value)?;
@@ -218,12 +218,12 @@ impl MigrationPlanner<'_, '_> {
                 return Err(refuse(&what, ALTERNATIVE));
             }
         }
-        if let Some(table) = model.tables.get(key) {
+        if let Some(table) = model.tables().get(key) {
             return Ok(table);
         }
         let FullName { schema, .. } = key;
         let exists =
-            model.views.contains_key(key) || self.catalog.collections.get(&collection).is_some();
+            model.views().contains_key(key) || self.catalog.collections.get(&collection).is_some();
         if schema == "public" && !exists {
             return Err(report_missing_relation(key));
         }
@@ -248,7 +248,7 @@ impl MigrationPlanner<'_, '_> {
         table: &FullName,
         position: SourcePosition,
     ) {
-        for (key, sequence) in &model.sequences {
+        for (key, sequence) in model.sequences() {
             if sequence.owner.as_ref().is_some_and(|(owner, _)| owner == table) {
                 self.push_restart(key, sequence.start, position);
             }

@@ -155,7 +155,7 @@ impl DefinitionModel {
         {
             return Some(built_in);
         }
-        self.collations.get(key).cloned().map(ColumnCollation::Named)
+        self.collations().get(key).cloned().map(ColumnCollation::Named)
     }
 
     /// The collation of a column in the result of a query. Expressions know only the rules of an
@@ -165,7 +165,7 @@ impl DefinitionModel {
             return ColumnCollation::Bytes;
         }
         let Some(rules) = declared.icu_collation() else { return ColumnCollation::Linguistic };
-        match self.collations.values().find(|it| it.order == TextOrder::Icu(rules)) {
+        match self.collations().values().find(|it| it.order == TextOrder::Icu(rules)) {
             Some(named) => ColumnCollation::Named(named.clone()),
             None => ColumnCollation::find_built_in(&format!("{}-x-icu", rules.name_locale()))
                 .unwrap_or(ColumnCollation::Linguistic),

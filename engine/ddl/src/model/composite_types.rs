@@ -13,7 +13,7 @@ impl DefinitionModel {
     pub(crate) fn is_composite(&self, column_type: &ColumnType) -> bool {
         self.resolve_type(column_type)
             .named()
-            .is_some_and(|key| self.composite_types.contains_key(key))
+            .is_some_and(|key| self.composite_types().contains_key(key))
     }
 
     /// Sorts the composite types so that each follows those that it contains. A type that contains
@@ -23,11 +23,11 @@ impl DefinitionModel {
         let mut listed = BTreeSet::<&FullName>::new();
         loop {
             let count = ordered.len();
-            for (key, fields) in &self.composite_types {
+            for (key, fields) in self.composite_types() {
                 let is_ready = fields
                     .iter()
                     .filter_map(|field| field.1.named())
-                    .all(|it| listed.contains(it) || !self.composite_types.contains_key(it));
+                    .all(|it| listed.contains(it) || !self.composite_types().contains_key(it));
                 if is_ready && listed.insert(key) {
                     ordered.push((key, fields));
                 }

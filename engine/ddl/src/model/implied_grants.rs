@@ -143,7 +143,7 @@ impl DefinitionModel {
     /// Applies `edit` to the grants of the model and of its relations.
     pub(crate) fn edit_all_grants(&mut self, edit: impl Fn(&mut GrantSet)) {
         edit(&mut self.grants);
-        for table in self.tables.values_mut() {
+        for table in self.objects.tables_mut().values_mut() {
             // Edit a copy and assign it only if it differs. Mutable access would copy the table,
             // and an unchanged table must stay shared with the stored model.
             let mut grants = table.grants.clone();
@@ -152,10 +152,10 @@ impl DefinitionModel {
                 table.grants = grants;
             }
         }
-        for view in self.views.values_mut() {
+        for view in self.objects.views_mut().values_mut() {
             edit(&mut view.grants);
         }
-        for sequence in self.sequences.values_mut() {
+        for sequence in self.objects.sequences_mut().values_mut() {
             edit(&mut sequence.grants);
         }
     }

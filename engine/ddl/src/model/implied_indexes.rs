@@ -68,15 +68,12 @@ impl DefinitionModel {
         for mut index in table.list_declared_indexes() {
             let part = ObjectPart::new(PartKind::Index, &index.name);
             if index.is_constraint {
-                let included = self.identities.find_annotation(
-                    &object,
-                    &part,
-                    AnnotationKind::IncludedColumns,
-                );
+                let included =
+                    self.objects.find_annotation(&object, &part, AnnotationKind::IncludedColumns);
                 index.included = included.unwrap_or_default().to_vec();
             }
             let attached =
-                self.identities.find_annotation(&object, &part, AnnotationKind::AttachedIndexes);
+                self.objects.find_annotation(&object, &part, AnnotationKind::AttachedIndexes);
             let (pairs, _) = attached.unwrap_or_default().as_chunks::<2>();
             index.name = match pairs.iter().find(|[holder, _]| *holder == partition_name) {
                 Some([_, name]) => name.clone(),

@@ -1,4 +1,4 @@
-//! The model's index of names, which finds the tables that have or use a name without visiting the
+//! Finds the tables that use a name, or that have it among their parts, without visiting the
 //! others.
 //!
 //! Statements edit tables and sequences directly. Before each lookup, the index compares them with
@@ -13,7 +13,7 @@ use aerodb_sql::FullName;
 use aerodb_sql::base::SharedMap;
 
 use super::table_parts::ForeignKey;
-use super::{DefinitionModel, ModelSequence, ModelTable};
+use super::{DefinitionModel, Definitions, ModelObjects, ModelSequence, ModelTable};
 
 /// The words with which an expression can name a sequence.
 const SEQUENCE_WORDS: [&str; 4] = ["currval", "nextval", "regclass", "setval"];
@@ -70,16 +70,15 @@ type IndexEntries = SharedMap<(IndexedName, FullName), ()>;
 
 #[derive(Clone, Default)]
 struct IndexState {
-    tables: SharedMap<FullName, ModelTable>,
-    sequences: SharedMap<FullName, ModelSequence>,
+    objects: ModelObjects,
     /// Pairs each name with the key of a table or sequence.
     entries: IndexEntries,
 }
 
 impl IndexState {
     fn catch_up(&mut self, model: &DefinitionModel) {
-        if self.tables.is_shared_with(&model.tables)
-            && self.sequences.is_shared_with(&model.sequences)
+        if self.objects.tables().is_shared_with(model.tables())
+            && self.objects.sequences().is_shared_with(model.sequences())
         {
             return;
         }
@@ -89,19 +88,22 @@ impl IndexState {
             }
             self.entries.extend(new.difference(&old).map(|name| ((name.clone(), key.clone()), ())));
         };
-        for key in self.tables.list_differences(&model.tables, ModelTable::is_shared_with) {
-            let versions = [self.tables.get(key), model.tables.get(key)];
+        for key in
+            self.objects.tables().list_differences(model.tables(), ModelTable::is_shared_with)
+        {
+            let versions = [self.objects.tables().get(key), model.tables().get(key)];
             replace(
                 key,
                 versions.map(|it| it.map(|it| list_table_names(key, it)).unwrap_or_default()),
             );
         }
-        for key in self.sequences.list_differences(&model.sequences, |a, b| a.owner == b.owner) {
-            let versions = [self.sequences.get(key), model.sequences.get(key)];
+        for key in
+            self.objects.sequences().list_differences(model.sequences(), |a, b| a.owner == b.owner)
+        {
+            let versions = [self.objects.sequences().get(key), model.sequences().get(key)];
             replace(key, versions.map(|it| it.map(name_owner).into_iter().collect()));
         }
-        self.tables = model.tables.clone();
-        self.sequences = model.sequences.clone();
+        self.objects = model.objects.clone();
     }
 }
 
@@ -149,7 +151,7 @@ impl DefinitionModel {
     fn look_up<'m, V>(
         &self,
         name: IndexedName,
-        objects: &'m SharedMap<FullName, V>,
+        objects: Definitions<'m, V>,
     ) -> Vec<(&'m FullName, &'m V)> {
         let entries = self.read_index();
         let start = (name, FullName::default());
@@ -158,7 +160,7 @@ impl DefinitionModel {
     }
 
     fn find_listed_table(&self, name: IndexedName) -> Option<(&FullName, &ModelTable)> {
-        self.look_up(name, &self.tables).first().copied()
+        self.look_up(name, self.tables()).first().copied()
     }
 
     /// The table that is stored in `collection`.
@@ -189,7 +191,7 @@ impl DefinitionModel {
 
     /// The tables that have a foreign key to `target`.
     pub(crate) fn list_referencing(&self, target: &FullName) -> Vec<(&FullName, &ModelTable)> {
-        self.look_up(IndexedName::ReferencedTable(target.clone()), &self.tables)
+        self.look_up(IndexedName::ReferencedTable(target.clone()), self.tables())
     }
 
     /// The foreign keys to `target`.
@@ -205,7 +207,12 @@ impl DefinitionModel {
         mut edit: impl FnMut(&mut ForeignKey),
     ) {
         for key in list_keys(self.list_referencing(target)) {
-            let keys = self.tables.get_mut(&key).into_iter().flat_map(|it| &mut it.foreign_keys);
+            let keys = self
+                .objects
+                .tables_mut()
+                .get_mut(&key)
+                .into_iter()
+                .flat_map(|it| &mut it.foreign_keys);
             keys.filter(|key| key.table == *target).for_each(&mut edit);
         }
     }
@@ -222,17 +229,17 @@ impl DefinitionModel {
 
     /// The tables with a column of the type `key`, or of its array type.
     pub(crate) fn list_type_users(&self, key: &FullName) -> Vec<(&FullName, &ModelTable)> {
-        self.look_up(IndexedName::UsedType(key.clone()), &self.tables)
+        self.look_up(IndexedName::UsedType(key.clone()), self.tables())
     }
 
     /// The tables with a column that `sequence` fills.
     pub(crate) fn list_sequence_users(&self, sequence: &FullName) -> Vec<(&FullName, &ModelTable)> {
-        self.look_up(IndexedName::UsedSequence(sequence.clone()), &self.tables)
+        self.look_up(IndexedName::UsedSequence(sequence.clone()), self.tables())
     }
 
     /// The tables whose defaults or checks may name a sequence.
     pub(crate) fn list_sequence_callers(&self) -> Vec<(&FullName, &ModelTable)> {
-        self.look_up(IndexedName::SequenceInExpression, &self.tables)
+        self.look_up(IndexedName::SequenceInExpression, self.tables())
     }
 
     /// The sequences that `table` owns, or those without an owner.
@@ -240,7 +247,7 @@ impl DefinitionModel {
         &self,
         table: Option<&FullName>,
     ) -> Vec<(&FullName, &ModelSequence)> {
-        self.look_up(IndexedName::Owner(table.cloned()), &self.sequences)
+        self.look_up(IndexedName::Owner(table.cloned()), self.sequences())
     }
 }
 

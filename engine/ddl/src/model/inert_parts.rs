@@ -140,14 +140,14 @@ impl InertPart {
 
 impl DefinitionModel {
     pub(crate) fn store_inert_part(&mut self, relation: &FullName, inert: InertPart) {
-        let identity = self.identities.edit(&ObjectName::Relation(relation.clone()));
+        let identity = self.objects.edit(&ObjectName::Relation(relation.clone()));
         let annotations = &mut identity.parts.entry(inert.part).or_default().annotations;
         annotations.insert(AnnotationKind::Properties, inert.properties);
         annotations.insert(AnnotationKind::Expressions, inert.expressions);
     }
 
     pub(crate) fn list_inert_parts(&self, relation: &FullName) -> Vec<InertPart> {
-        let identity = self.identities.get(&ObjectName::Relation(relation.clone()));
+        let identity = self.objects.get(&ObjectName::Relation(relation.clone()));
         let parts = identity.into_iter().flat_map(|it| &it.parts).filter_map(|(part, known)| {
             let properties = known.annotations.get(&AnnotationKind::Properties)?.clone();
             let expressions = known.annotations.get(&AnnotationKind::Expressions)?.clone();
@@ -191,7 +191,7 @@ impl DefinitionModel {
 
     /// The relations that have the inert `part`.
     pub(crate) fn list_holders(&self, part: &ObjectPart) -> Vec<FullName> {
-        let holders = self.identities.iter().filter_map(|(object, identity)| {
+        let holders = self.objects.iter().filter_map(|(object, identity)| {
             let ObjectName::Relation(key) = object else { return None };
             let annotations = &identity.parts.get(part)?.annotations;
             annotations.contains_key(&AnnotationKind::Properties).then(|| key.clone())
@@ -206,7 +206,7 @@ impl DefinitionModel {
             let object = ObjectName::Relation(partition.clone());
             partition.schema == key.schema
                 && self
-                    .identities
+                    .objects
                     .find_annotation(&object, &part, AnnotationKind::Properties)
                     .is_some()
         })?;
@@ -215,7 +215,7 @@ impl DefinitionModel {
 
     /// The objects of a table and its partitions.
     fn list_with_partitions(&self, table: &FullName) -> Vec<ObjectName> {
-        let partitions = self.tables.get(table).into_iter().flat_map(ModelTable::list_partitions);
+        let partitions = self.tables().get(table).into_iter().flat_map(ModelTable::list_partitions);
         partitions.chain([table]).cloned().map(ObjectName::Relation).collect()
     }
 
@@ -227,7 +227,7 @@ impl DefinitionModel {
     ) -> Vec<&mut String> {
         let holders = self.list_with_partitions(table);
         let mut sources = Vec::new();
-        for identity in self.identities.edit_each(&holders) {
+        for identity in self.objects.edit_each(&holders) {
             if let Some(known) = identity.parts.get_mut(part)
                 && let Some(expressions) = known.annotations.get_mut(&AnnotationKind::Expressions)
             {
@@ -240,10 +240,9 @@ impl DefinitionModel {
     /// Removes `part` from `table` and its partitions, wherever it has the expression `source`.
     pub(crate) fn remove_inert_uses(&mut self, table: &FullName, part: &ObjectPart, source: &str) {
         for object in self.list_with_partitions(table) {
-            let sources =
-                self.identities.find_annotation(&object, part, AnnotationKind::Expressions);
+            let sources = self.objects.find_annotation(&object, part, AnnotationKind::Expressions);
             if sources.unwrap_or_default().iter().any(|known| known == source) {
-                self.identities.edit(&object).parts.remove(part);
+                self.objects.edit(&object).parts.remove(part);
             }
         }
     }

@@ -7,7 +7,7 @@ use std::ops::Range;
 use aerodb_sql::catalog::names::{apply_edits, list_row_references, quote_always};
 
 use super::publications::PUBLICATION;
-use super::{AnnotationKind, CatalogIdentities, ObjectName, ObjectPart};
+use super::{AnnotationKind, ModelObjects, ObjectName, ObjectPart};
 use crate::syntax::tokens::tokenize;
 
 /// The entry of a table in a publication.
@@ -42,7 +42,7 @@ impl PublicationMembership {
     }
 }
 
-impl CatalogIdentities {
+impl ModelObjects {
     /// The name and the object of each publication.
     pub(crate) fn list_inert_publications(&self) -> Vec<(&str, &ObjectName)> {
         let mut publications = Vec::new();

@@ -11,8 +11,8 @@ impl DefinitionModel {
     /// objects of `stored`. `origins` maps the new collection of a renamed table to its old one.
     pub(crate) fn inherit_stored(&mut self, stored: &Self, origins: &BTreeMap<String, String>) {
         let stored_keys: BTreeMap<_, _> =
-            stored.tables.keys().map(|key| (stored.name_collection(key), key)).collect();
-        for (key, table) in &mut self.tables {
+            stored.tables().keys().map(|key| (stored.name_collection(key), key)).collect();
+        for (key, table) in self.objects.clone().tables() {
             let collection = table.name_collection(key);
             let origin = match origins.get(&collection) {
                 Some(origin) => origin,
@@ -21,28 +21,33 @@ impl DefinitionModel {
                 None => &collection,
             };
             let Some(&stored_key) = stored_keys.get(origin) else { continue };
-            table.inexact_columns.clone_from(&stored.tables[stored_key].inexact_columns);
-            if let Some(known) = stored.identities.get(&ObjectName::Relation(stored_key.clone())) {
-                self.identities.update(&ObjectName::Relation(key.clone()), |identity| {
+            if let Some(table) = self.objects.tables_mut().get_mut(key) {
+                table
+                    .inexact_columns
+                    .clone_from(&stored.tables().expect(stored_key).inexact_columns);
+            }
+            if let Some(known) = stored.objects.get(&ObjectName::Relation(stored_key.clone())) {
+                self.objects.update(&ObjectName::Relation(key.clone()), |identity| {
                     identity.inherit_ids(known);
                     identity.inherit_column_numbers(known, table.columns.iter().map(|it| &it.name));
                 });
             }
         }
         // Copy the IDs of all other objects. Tables were handled above.
-        for (object, known) in stored.identities.iter() {
+        for (object, known) in stored.objects.iter() {
             match object {
                 ObjectName::Relation(key)
-                    if stored.tables.contains_key(key) || self.tables.contains_key(key) => {}
+                    if stored.tables().contains_key(key) || self.tables().contains_key(key) => {}
+                ObjectName::Collation(_) => {}
                 ObjectName::Type(key) => {
-                    let fields = self.composite_types.get(key).into_iter().flatten();
-                    self.identities.update(object, |identity| {
+                    let fields = self.composite_types().get(key).cloned().unwrap_or_default();
+                    self.objects.update(object, |identity| {
                         identity.inherit_ids(known);
-                        identity.inherit_column_numbers(known, fields.map(|(name, _)| name));
+                        identity.inherit_column_numbers(known, fields.iter().map(|(name, _)| name));
                     });
                 }
                 // The columns of a view are numbered by their positions.
-                _ => self.identities.update(object, |identity| identity.inherit_ids(known)),
+                _ => self.objects.update(object, |identity| identity.inherit_ids(known)),
             }
         }
     }

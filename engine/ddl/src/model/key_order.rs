@@ -14,10 +14,10 @@ impl DefinitionModel {
     /// Copies each key's `creation_order` from `stored`, or sets it to 0 (unknown). This is for a
     /// model that was read from files, whose statements are not in the order of creation.
     pub(crate) fn inherit_key_order(&mut self, stored: Option<&Self>) {
-        let names: Vec<_> = self.tables.keys().cloned().collect();
+        let names: Vec<_> = self.tables().keys().cloned().collect();
         for name in &names {
-            let Some(table) = self.tables.get_mut(name) else { continue };
-            let known = stored.and_then(|stored| stored.tables.get(name));
+            let Some(table) = self.objects.tables_mut().get_mut(name) else { continue };
+            let known = stored.and_then(|stored| stored.tables().get(name));
             for key in &mut table.foreign_keys {
                 let mut known = known.iter().flat_map(|table| &table.foreign_keys);
                 let same = known.find(|it| it.name == key.name);

@@ -13,7 +13,7 @@ impl DefinitionModel {
     /// The hidden view, if the table `key` is a materialized view. The triggers in the model must
     /// be up to date.
     pub(crate) fn find_query_view(&self, key: &FullName) -> Option<FullName> {
-        self.tables.get(key)?;
+        self.tables().get(key)?;
         let mut triggers = self.triggers.get(&self.name_collection(key))?.iter();
         let name = triggers.find_map(|trigger| find_argument(&trigger.source, GUARD_FUNCTION))?;
         Some(FullName::new(MATERIALIZED_SCHEMA, name))

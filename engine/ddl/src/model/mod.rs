@@ -15,6 +15,7 @@ pub(crate) mod column_edits;
 pub(crate) mod columns;
 pub(crate) mod composite_types;
 mod copy_on_write;
+mod definitions;
 pub(crate) mod extensions;
 mod functions;
 pub(crate) mod grants;
@@ -29,6 +30,7 @@ mod inheritance;
 mod key_order;
 pub(crate) mod materialized_views;
 pub(crate) mod names;
+mod object_records;
 mod objects;
 mod owners;
 pub(crate) mod partitions;
@@ -49,12 +51,13 @@ pub(crate) use aerodb_sql::catalog::names::choose_name;
 use aerodb_sql::{FullName, SqlError, SqlResult};
 
 pub use copy_on_write::CopyOnWrite;
+pub(crate) use definitions::Definitions;
 pub(crate) use functions::ModelFunction;
 pub(crate) use identities::{
-    AnnotationKind, CatalogIdentities, ObjectIdentity, ObjectName, ObjectPart, PartIdentity,
-    PartKind,
+    AnnotationKind, ObjectIdentity, ObjectName, ObjectPart, PartIdentity, PartKind,
 };
 pub(crate) use index::{NameIndex, list_keys};
+pub(crate) use object_records::ModelObjects;
 pub(crate) use views::ModelView;
 
 use collations::{ColumnCollation, NamedCollation};
@@ -94,14 +97,6 @@ pub(crate) struct DefinitionModel {
     pub(crate) parameter_defaults: Vec<aerodb_proto::SqlParameterDefault>,
     /// The `statement_timeout` of roles.
     pub(crate) statement_timeouts_ms: BTreeMap<String, u64>,
-    pub(crate) collations: BTreeMap<FullName, NamedCollation>,
-    pub(crate) enums: BTreeMap<FullName, Vec<String>>,
-    pub(crate) domains: BTreeMap<FullName, ModelDomain>,
-    /// The names and types of the fields of each composite type.
-    pub(crate) composite_types: BTreeMap<FullName, Vec<(String, ColumnType)>>,
-    pub(crate) sequences: SharedMap<FullName, ModelSequence>,
-    pub(crate) tables: SharedMap<FullName, ModelTable>,
-    pub(crate) views: SharedMap<FullName, ModelView>,
     /// The collections that SQL did not create, and whether their IDs are integers.
     pub(crate) native_collections: BTreeMap<String, bool>,
     /// The policies of `storage.objects`.
@@ -114,8 +109,8 @@ pub(crate) struct DefinitionModel {
     pub(crate) triggers: SharedMap<String, Vec<StoredTrigger>>,
     /// The triggers on service tables and views.
     pub(crate) service_triggers: Vec<StoredTrigger>,
-    /// The record of each object, under its ID. See also [`Self::list_identities`].
-    pub(crate) identities: CatalogIdentities,
+    /// The identity and the definition of each object. See also [`Self::list_identities`].
+    pub(crate) objects: ModelObjects,
     /// Sorted by name, which is the firing order.
     pub(crate) event_triggers: Vec<SqlEventTrigger>,
     pub(crate) index: NameIndex,
@@ -289,25 +284,19 @@ impl DefinitionModel {
     /// Whether a name is in one of Supabase's schemas, and is not a table or sequence of the app.
     pub(crate) fn is_service_relation(&self, key: &FullName) -> bool {
         !(is_app_schema(&key.schema)
-            || self.tables.contains_key(key)
-            || self.sequences.contains_key(key))
+            || self.tables().contains_key(key)
+            || self.sequences().contains_key(key))
     }
 
     /// The tables that are new or different since `earlier`.
     pub(crate) fn list_edited_tables(&self, earlier: &Self) -> Vec<(&FullName, &ModelTable)> {
-        let keys = self.tables.list_differences(&earlier.tables, ModelTable::eq);
-        keys.into_iter().filter_map(|key| self.tables.get_key_value(key)).collect()
-    }
-
-    /// Whether a table is in `schema`.
-    pub(crate) fn has_table_in(&self, schema: &str) -> bool {
-        let mut tables = self.tables.iter_from(&FullName::new(schema, ""));
-        tables.next().is_some_and(|(key, _)| key.schema == schema)
+        let keys = self.tables().list_changed(earlier.tables());
+        keys.into_iter().filter_map(|key| self.tables().get_key_value(key)).collect()
     }
 
     /// The collection of a table.
     pub(crate) fn name_collection(&self, key: &FullName) -> String {
-        self.tables.get(key).map_or_else(|| imply_collection(key), |it| it.name_collection(key))
+        self.tables().get(key).map_or_else(|| imply_collection(key), |it| it.name_collection(key))
     }
 
     /// Whether a table or a native collection has this collection name.
@@ -327,9 +316,9 @@ impl DefinitionModel {
 
     /// Whether a table, partition, view, sequence or index has this name.
     pub(crate) fn has_relation(&self, key: &FullName) -> bool {
-        self.tables.contains_key(key)
-            || self.views.contains_key(key)
-            || self.sequences.contains_key(key)
+        self.tables().contains_key(key)
+            || self.views().contains_key(key)
+            || self.sequences().contains_key(key)
             || self.is_native(key)
             || self.find_partitioned(key).is_some()
             || self.find_indexed_table(key).is_some()
@@ -337,13 +326,13 @@ impl DefinitionModel {
     }
 
     pub(crate) fn has_type(&self, key: &FullName) -> bool {
-        self.enums.contains_key(key)
-            || self.domains.contains_key(key)
-            || self.composite_types.contains_key(key)
+        self.enums().contains_key(key)
+            || self.domains().contains_key(key)
+            || self.composite_types().contains_key(key)
     }
 
     pub(crate) fn find_domain(&self, column_type: &ColumnType) -> Option<&ModelDomain> {
-        column_type.named().and_then(|key| self.domains.get(key))
+        column_type.named().and_then(|key| self.domains().get(key))
     }
 
     /// A domain's base type, or any other type itself.

@@ -6,10 +6,10 @@
 use aerodb_sql::{FullName, SqlCatalog};
 
 use super::extensions::DEFAULT_EXTENSIONS;
-use super::identities::{AnnotationKind, CatalogIdentities, ObjectName, ObjectPart, PartKind};
+use super::identities::{AnnotationKind, ObjectName, ObjectPart, PartKind};
 use super::publications::PUBLICATION;
 use super::table_parts::PolicyStatement;
-use super::{DefinitionModel, ModelTable, is_key};
+use super::{DefinitionModel, ModelObjects, ModelTable, is_key};
 
 /// Supabase's tables on which an app can define triggers.
 const TRIGGER_TABLES: [(&str, &str); 5] = [
@@ -21,10 +21,14 @@ const TRIGGER_TABLES: [(&str, &str); 5] = [
 ];
 
 impl DefinitionModel {
-    /// The identities of all objects, including those that the current statements have created.
-    pub(crate) fn list_identities(&self, catalog: &SqlCatalog) -> CatalogIdentities {
+    /// The identities of all objects. It adds the IDs that `tables` and the shared objects lack.
+    pub(crate) fn list_identities<'k>(
+        &self,
+        catalog: &SqlCatalog,
+        tables: impl IntoIterator<Item = &'k FullName>,
+    ) -> ModelObjects {
         let mut objects = self.list_shared_objects(catalog);
-        objects.extend(self.tables.keys().flat_map(|key| self.list_table_objects(key)));
+        objects.extend(tables.into_iter().flat_map(|key| self.list_table_objects(key)));
         objects.extend(self.list_native_objects());
         self.identify_objects(objects, catalog)
     }
@@ -39,8 +43,8 @@ impl DefinitionModel {
         &self,
         objects: Vec<ObjectName>,
         catalog: &SqlCatalog,
-    ) -> CatalogIdentities {
-        let mut identities = self.identities.clone();
+    ) -> ModelObjects {
+        let mut identities = self.objects.clone();
         for object in objects {
             identities.assign_ids(&object, &self.list_parts(&object, Some(catalog)));
         }
@@ -49,7 +53,7 @@ impl DefinitionModel {
 
     /// A table, with its partitions and the sequences that it owns.
     pub(crate) fn list_table_objects(&self, key: &FullName) -> Vec<ObjectName> {
-        let partitions = self.tables.get(key).into_iter().flat_map(ModelTable::list_partitions);
+        let partitions = self.tables().get(key).into_iter().flat_map(ModelTable::list_partitions);
         let sequences = self.list_owned_sequences(Some(key)).into_iter().map(|(name, _)| name);
         let keys = [key].into_iter().chain(partitions).chain(sequences);
         keys.cloned().map(ObjectName::Relation).collect()
@@ -61,9 +65,9 @@ impl DefinitionModel {
         let mut objects: Vec<_> = self.schemas.iter().cloned().map(ObjectName::Schema).collect();
         // These objects are known only through their entries in `identities`.
         let native = self.list_native_objects();
-        let candidates = self.identities.list_global().into_iter().chain(&native);
+        let candidates = self.objects.list_global().into_iter().chain(&native);
         let recorded = candidates.filter(|object| {
-            let Some(identity) = self.identities.get(object) else { return false };
+            let Some(identity) = self.objects.get(object) else { return false };
             let is_commented = || identity.list_comments().next().is_some();
             match object {
                 ObjectName::ForeignServer(_) | ObjectName::ForeignWrapper(_) => true,
@@ -80,10 +84,11 @@ impl DefinitionModel {
         });
         objects.extend(recorded.cloned());
         objects.extend(self.roles.names().cloned().map(ObjectName::Role));
-        let types = self.enums.keys().chain(self.domains.keys()).chain(self.composite_types.keys());
+        let types =
+            self.enums().keys().chain(self.domains().keys()).chain(self.composite_types().keys());
         objects.extend(types.cloned().map(ObjectName::Type));
         let sequences = self.list_owned_sequences(None).into_iter();
-        let relations = sequences.map(|(key, _)| key).chain(self.views.keys());
+        let relations = sequences.map(|(key, _)| key).chain(self.views().keys());
         objects.extend(relations.cloned().map(ObjectName::Relation));
         objects
             .extend(catalog.functions().map(|it| ObjectName::from(catalog.identify_function(it))));
@@ -116,9 +121,9 @@ impl DefinitionModel {
                 parts.extend(catalog.into_iter().flat_map(|it| list_compiled_parts(it, key)));
             }
             ObjectName::Type(key) => {
-                let fields = self.composite_types.get(key).into_iter().flatten();
+                let fields = self.composite_types().get(key).into_iter().flatten();
                 parts.extend(fields.map(|(name, _)| ObjectPart::new(PartKind::Column, name)));
-                let checks = self.domains.get(key).into_iter().flat_map(|domain| &domain.checks);
+                let checks = self.domains().get(key).into_iter().flat_map(|domain| &domain.checks);
                 parts.extend(checks.map(|it| ObjectPart::new(PartKind::Constraint, &it.name)));
             }
             ObjectName::Schema(_)
@@ -129,6 +134,7 @@ impl DefinitionModel {
             | ObjectName::Publication(_)
             | ObjectName::EventTrigger(_)
             | ObjectName::BuiltInFunction(_)
+            | ObjectName::Collation(_)
             | ObjectName::Function { .. } => {}
         }
         parts
@@ -136,7 +142,7 @@ impl DefinitionModel {
 
     fn list_table_parts(&self, key: &FullName) -> Vec<ObjectPart> {
         let mut parts = Vec::new();
-        let Some(table) = self.tables.get(key) else { return self.list_implied_parts(key) };
+        let Some(table) = self.tables().get(key) else { return self.list_implied_parts(key) };
         parts.extend(table.columns.iter().map(|it| ObjectPart::new(PartKind::Column, &it.name)));
         if !table.primary_key.is_empty() {
             parts.push(ObjectPart::new(PartKind::Index, &table.primary_key_name));
@@ -167,15 +173,14 @@ impl DefinitionModel {
                 self.extensions.contains(name) || DEFAULT_EXTENSIONS.contains(&name.as_str())
             }
             ObjectName::ForeignServer(_) | ObjectName::ForeignWrapper(_) => {
-                self.identities.contains(object)
+                self.objects.contains(object)
             }
-            ObjectName::Publication(name) => {
-                name == PUBLICATION || self.identities.contains(object)
-            }
+            ObjectName::Publication(name) => name == PUBLICATION || self.objects.contains(object),
             ObjectName::EventTrigger(name) => self.event_triggers.iter().any(|it| it.name == *name),
             ObjectName::BuiltInFunction(_) => true,
             ObjectName::Relation(key) => self.has_relation(key) || self.is_service_relation(key),
             ObjectName::Type(key) => self.has_type(key),
+            ObjectName::Collation(key) => self.collations().contains_key(key),
             ObjectName::Function { .. } => {
                 catalog.is_none_or(|it| object.find_function(it).is_some())
             }
@@ -184,7 +189,7 @@ impl DefinitionModel {
 
     /// Returns the object that owns the columns of `key`: a composite type, or else a relation.
     pub(crate) fn name_column_parent(&self, key: &FullName) -> ObjectName {
-        if self.composite_types.contains_key(key) {
+        if self.composite_types().contains_key(key) {
             ObjectName::Type(key.clone())
         } else {
             ObjectName::Relation(key.clone())
@@ -196,19 +201,16 @@ impl DefinitionModel {
         if self.has_type(key) {
             return Some(ObjectName::Type(key.clone()));
         }
-        let is_row_type = self.tables.contains_key(key) || self.views.contains_key(key);
+        let is_row_type = self.tables().contains_key(key) || self.views().contains_key(key);
         is_row_type.then(|| ObjectName::Relation(key.clone()))
     }
 
     /// The values of `enumsortorder` for the labels of an enum.
     pub(crate) fn list_label_orders(&self, key: &FullName) -> Vec<f32> {
-        let count = self.enums.get(key).map_or(0, Vec::len);
+        let count = self.enums().get(key).map_or(0, Vec::len);
         let object = ObjectName::Type(key.clone());
-        match self.identities.find_annotation(
-            &object,
-            &ObjectPart::WHOLE,
-            AnnotationKind::LabelOrder,
-        ) {
+        match self.objects.find_annotation(&object, &ObjectPart::WHOLE, AnnotationKind::LabelOrder)
+        {
             Some(orders) if orders.len() == count => {
                 orders.iter().map(|order| order.parse().unwrap_or_default()).collect()
             }
@@ -225,7 +227,7 @@ impl DefinitionModel {
 
     /// The implied parts of a relation that have comments. The others need no identities.
     fn list_implied_parts(&self, key: &FullName) -> Vec<ObjectPart> {
-        let identity = self.identities.get(&ObjectName::Relation(key.clone()));
+        let identity = self.objects.get(&ObjectName::Relation(key.clone()));
         let commented =
             identity.into_iter().flat_map(|it| it.list_comments()).map(|(part, _)| part);
         commented
@@ -243,7 +245,7 @@ impl DefinitionModel {
         if is_key(key, "storage", "objects") {
             return &self.file_policies;
         }
-        let own = self.tables.get(key).map(|table| &table.policies);
+        let own = self.tables().get(key).map(|table| &table.policies);
         own.or_else(|| self.service_policies.get(key)).map(Vec::as_slice).unwrap_or_default()
     }
 }

@@ -12,11 +12,11 @@ impl DefinitionModel {
     /// The custom role that owns `object`. The sequence of a column has the owner of its table.
     pub(crate) fn find_owner(&self, object: &ObjectName) -> Option<&str> {
         if let ObjectName::Relation(key) = object
-            && let Some((table, _)) = self.sequences.get(key).and_then(|it| it.owner.as_ref())
+            && let Some((table, _)) = self.sequences().get(key).and_then(|it| it.owner.as_ref())
         {
             return self.find_relation_owner(table);
         }
-        self.identities.list_values(object, AnnotationKind::Owner).first().map(String::as_str)
+        self.objects.list_values(object, AnnotationKind::Owner).first().map(String::as_str)
     }
 
     pub(crate) fn find_relation_owner(&self, key: &FullName) -> Option<&str> {
@@ -28,7 +28,7 @@ impl DefinitionModel {
         if self.roles.names().next().is_none() {
             return Vec::new();
         }
-        let described = self.identities.list_annotated(AnnotationKind::Owner).into_iter();
+        let described = self.objects.list_annotated(AnnotationKind::Owner).into_iter();
         let existing = described.filter(|object| self.has_object(object, None));
         existing.filter_map(|object| Some((object, self.find_owner(object)?))).collect()
     }
@@ -40,13 +40,14 @@ impl DefinitionModel {
         }
         let sequences = self.list_owned_sequences(None).into_iter().map(|(key, _)| key);
         let relations =
-            sequences.chain(self.views.keys()).cloned().chain(self.list_all_partitions());
-        let mut objects: Vec<_> = self.identities.list_global().into_iter().cloned().collect();
-        objects
-            .retain(|it| !matches!(it, ObjectName::Relation(key) if self.tables.contains_key(key)));
+            sequences.chain(self.views().keys()).cloned().chain(self.list_all_partitions());
+        let mut objects: Vec<_> = self.objects.list_global().into_iter().cloned().collect();
+        objects.retain(
+            |it| !matches!(it, ObjectName::Relation(key) if self.tables().contains_key(key)),
+        );
         objects.extend(relations.map(ObjectName::Relation).chain(self.list_native_objects()));
         let owned = objects.into_iter().filter_map(|object| {
-            let owner = self.identities.list_values(&object, AnnotationKind::Owner).first()?;
+            let owner = self.objects.list_values(&object, AnnotationKind::Owner).first()?;
             self.has_object(&object, None).then_some((object, owner.as_str()))
         });
         owned.collect()
@@ -63,7 +64,7 @@ impl DefinitionModel {
         let role = self.roles.get(name);
         let is_owner = || {
             self.list_shared_owners().values().any(|owner| *owner == name)
-                || self.tables.keys().any(|key| self.find_relation_owner(key) == Some(name))
+                || self.tables().keys().any(|key| self.find_relation_owner(key) == Some(name))
         };
         role.has_login_code || (role.can_log_in && (role.password.is_some() || is_owner()))
     }
@@ -71,7 +72,7 @@ impl DefinitionModel {
     /// Whether the table has `FORCE ROW LEVEL SECURITY`.
     pub(crate) fn is_row_security_forced(&self, key: &FullName) -> bool {
         let table = ObjectName::Relation(key.clone());
-        self.identities
+        self.objects
             .find_annotation(&table, &ObjectPart::WHOLE, AnnotationKind::ForcedRowSecurity)
             .is_some()
     }
@@ -79,8 +80,7 @@ impl DefinitionModel {
     /// Whether `grantee` itself has `privilege` on the database.
     pub(crate) fn has_database_privilege(&self, grantee: &str, privilege: &str) -> bool {
         let kind = AnnotationKind::DatabasePrivileges;
-        match self.identities.find_annotation(&ObjectName::of_database(), &ObjectPart::WHOLE, kind)
-        {
+        match self.objects.find_annotation(&ObjectName::of_database(), &ObjectPart::WHOLE, kind) {
             Some(entries) => entries.contains(&format!("{privilege} {grantee}")),
             // The privileges were never changed, so PostgreSQL's defaults apply.
             None => grantee == "public" && privilege != "create",
@@ -90,7 +90,7 @@ impl DefinitionModel {
     /// Whether `grantee` itself has `USAGE` on the type `object`.
     pub(crate) fn has_type_usage(&self, grantee: &str, object: &ObjectName) -> bool {
         let kind = AnnotationKind::TypePrivileges;
-        match self.identities.find_annotation(object, &ObjectPart::WHOLE, kind) {
+        match self.objects.find_annotation(object, &ObjectPart::WHOLE, kind) {
             Some(entries) => entries.contains(&format!("usage {grantee}")),
             None => grantee == "public",
         }

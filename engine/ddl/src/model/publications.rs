@@ -30,7 +30,7 @@ impl DefinitionModel {
     pub(crate) fn is_published(&self, key: &FullName) -> bool {
         self.publication.has_all_tables
             || self.publication.schemas.contains(&key.schema)
-            || self.tables.get(key).is_some_and(|table| table.is_published)
+            || self.tables().get(key).is_some_and(|table| table.is_published)
     }
 
     /// For each table whose changes or history clients can read, the published operations and the

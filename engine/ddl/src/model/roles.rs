@@ -234,11 +234,11 @@ impl DefinitionModel {
         let mut roles: BTreeSet<_> = self.roles.names().cloned().collect();
         let mut add = |grants: &GrantSet| roles.extend(grants.list_roles().map(str::to_owned));
         add(&self.grants);
-        self.tables.values().for_each(|table| add(&table.grants));
-        self.sequences.values().for_each(|sequence| add(&sequence.grants));
-        self.views.values().for_each(|view| add(&view.grants));
+        self.tables().values().for_each(|table| add(&table.grants));
+        self.sequences().values().for_each(|sequence| add(&sequence.grants));
+        self.views().values().for_each(|view| add(&view.grants));
         self.functions.iter().for_each(|function| add(&function.grants));
-        let policies = self.tables.values().flat_map(|table| &table.policies);
+        let policies = self.tables().values().flat_map(|table| &table.policies);
         let policies = policies.chain(self.service_policies.values().flatten());
         roles.extend(policies.chain(&self.file_policies).flat_map(|policy| policy.roles.clone()));
         for (group, member) in self.roles.list_memberships() {

@@ -12,13 +12,13 @@ use super::{
 impl DefinitionModel {
     fn find_sequence_clause(&self, key: &FullName, kind: AnnotationKind) -> Option<&[String]> {
         let object = ObjectName::Relation(key.clone());
-        self.identities.find_annotation(&object, &ObjectPart::WHOLE, kind)
+        self.objects.find_annotation(&object, &ObjectPart::WHOLE, kind)
     }
 
     /// The `serial` or identity column from which the sequence `key` takes its type.
     pub(crate) fn find_typing_column(&self, key: &FullName) -> Option<&ModelColumn> {
-        let (table, name) = self.sequences.get(key)?.owner.as_ref()?;
-        let column = self.tables.get(table)?.find_column(name)?;
+        let (table, name) = self.sequences().get(key)?.owner.as_ref()?;
+        let column = self.tables().get(table)?.find_column(name)?;
         let stated = self.find_sequence_clause(key, AnnotationKind::SequenceType);
         let has_column_type = match (stated, &column.source) {
             (Some(stated), _) => stated.is_empty(),
@@ -53,7 +53,7 @@ impl DefinitionModel {
 
     /// The values from `MINVALUE` to `MAXVALUE`. They always include the start.
     pub(crate) fn find_sequence_range(&self, key: &FullName) -> RangeInclusive<i64> {
-        let sequence = self.sequences.get(key);
+        let sequence = self.sequences().get(key);
         if let Some(bounds) = sequence.and_then(|it| it.bounds) {
             return bounds.minimum..=bounds.maximum;
         }
@@ -65,13 +65,13 @@ impl DefinitionModel {
 
     /// Whether [`Self::find_sequence_range`] was declared, and is not merely inferred.
     pub(crate) fn has_declared_range(&self, key: &FullName) -> bool {
-        self.sequences.get(key).is_some_and(|it| it.bounds.is_some())
+        self.sequences().get(key).is_some_and(|it| it.bounds.is_some())
             || self.find_sequence_clause(key, AnnotationKind::SequenceType).is_some()
     }
 
     /// Records the inferred types of the sequences that project files add to `stored`.
     pub(crate) fn record_new_sequence_types(&mut self, stored: &Self) {
-        let added = self.sequences.keys().filter(|key| !stored.sequences.contains_key(*key));
+        let added = self.sequences().keys().filter(|key| !stored.sequences().contains_key(key));
         let added: Vec<FullName> = added.cloned().collect();
         for key in added {
             let values = if self.find_typing_column(&key).is_some() {
@@ -80,7 +80,7 @@ impl DefinitionModel {
                 vec![self.find_sequence_type(&key).to_owned()]
             };
             let object = ObjectName::Relation(key);
-            let whole = self.identities.edit(&object).parts.entry(ObjectPart::WHOLE).or_default();
+            let whole = self.objects.edit(&object).parts.entry(ObjectPart::WHOLE).or_default();
             whole.annotations.insert(AnnotationKind::SequenceType, values);
         }
     }

@@ -11,7 +11,6 @@ use aerodb_sql::{SqlResult, SqlTable, SystemCatalog};
 use super::loaded_model::{AccessRules, LoadedModel};
 use super::stored_collections::CollectionConverter;
 use super::{StoredCatalog, run_guarded};
-use crate::model::DefinitionModel;
 use crate::syntax::cursor::refuse;
 use crate::system_catalog::declarations::{PG_CATALOG, SETTINGS, find_declaration};
 use crate::system_catalog::functions::list_signatures;
@@ -51,22 +50,32 @@ impl SystemLibrary for DefinitionProvider {
 
 impl CatalogProvider for DefinitionProvider {
     fn describe(&self, sources: &CatalogSources<'_>) -> SqlResult<Arc<dyn SystemCatalog>> {
-        Ok(Arc::new(CatalogSnapshot::new(load_model(sources)?, sources.schema)))
+        let snapshot = inspect_model(sources, |loaded| {
+            if loaded.is_independent {
+                CatalogSnapshot::of_typed_tables(loaded.model.clone(), sources.schema)
+            } else {
+                CatalogSnapshot::new(loaded.model.clone(), sources.schema)
+            }
+        });
+        Ok(Arc::new(snapshot?))
     }
 
     fn describe_role(&self, sources: &CatalogSources<'_>, name: &str) -> SqlResult<SqlOwnerRole> {
-        Ok(load_model(sources)?.describe_owner_role(name))
+        Ok(inspect_model(sources, |loaded| loaded.model.clone())?.describe_owner_role(name))
     }
 }
 
-/// What the last call of [`load_model`] has converted and loaded.
+/// What the last call of [`inspect_model`] has converted and loaded.
 #[derive(Default)]
 struct LatestModel {
     converter: CollectionConverter,
     loaded: Option<LoadedModel>,
 }
 
-fn load_model(sources: &CatalogSources<'_>) -> SqlResult<DefinitionModel> {
+fn inspect_model<T>(
+    sources: &CatalogSources<'_>,
+    inspect: impl FnOnce(&LoadedModel) -> T,
+) -> SqlResult<T> {
     static LATEST: LazyLock<Mutex<LatestModel>> = LazyLock::new(Mutex::default);
     let mut latest = LATEST.lock().unwrap_or_else(PoisonError::into_inner);
     let stored = StoredCatalog {
@@ -76,5 +85,5 @@ fn load_model(sources: &CatalogSources<'_>) -> SqlResult<DefinitionModel> {
     };
     let earlier = latest.loaded.as_ref();
     let loaded = run_guarded(|| LoadedModel::new(&stored, AccessRules::Stored, earlier));
-    Ok(latest.loaded.insert(loaded.map_err(|failure| failure.error)?).model.clone())
+    Ok(inspect(latest.loaded.insert(loaded.map_err(|failure| failure.error)?)))
 }

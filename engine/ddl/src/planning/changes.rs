@@ -89,7 +89,7 @@ pub(crate) fn plan_changes(
     let tables = wanted.records.iter().filter_map(|(name, (key, record))| {
         let plan =
             owned.overrides.get(name).unwrap_or(&derivation.tables.get(key)?.translation.native);
-        Some(WantedTable { key, table: model.tables.get(key)?, record, plan })
+        Some(WantedTable { key, table: model.tables().get(key)?, record, plan })
     });
     let mut tables: Vec<_> = tables.collect();
     tables.sort_by_key(|table| table.key);
@@ -224,7 +224,7 @@ fn add_row_constraints(
     let mut unverified = BTreeMap::new();
     for key in derivation.constrained.keys() {
         let derived = &derivation.tables[key];
-        let table = &derivation.model.tables[key];
+        let table = derivation.model.tables().expect(key);
         for constraint in list_triggered(key, table, &derived.translation) {
             // An earlier release can have stored the immediate form, whatever the timing.
             let (immediate, _) = constraint.render_trigger(ConstraintTiming::Immediate);
@@ -236,7 +236,7 @@ fn add_row_constraints(
                 // An earlier release can have stored the constraint with a native index that missed
                 // duplicates. It gets its trigger with the next change, which must not fail.
                 let is_stored =
-                    old.model.tables.get(key).is_some_and(|it| constraint.is_declared_by(it));
+                    old.model.tables().get(key).is_some_and(|it| constraint.is_declared_by(it));
                 if !is_stored && constraint.index.origin.is_some() {
                     constraint
                         .refuse_volatile_calls(derivation.compiled.catalog())
@@ -254,7 +254,7 @@ fn add_row_constraints(
                     describe_key(key)
                 );
                 // A new name changes the function, but not what the rows satisfy.
-                let earlier = old.model.tables.get(table.stored_key.as_ref().unwrap_or(key));
+                let earlier = old.model.tables().get(table.stored_key.as_ref().unwrap_or(key));
                 let is_renamed = constraint.index.origin.is_none()
                     && earlier.is_none_or(|it| constraint.keeps_collations_of(it))
                     && (!table.column_edits.is_empty() || table.stored_key.is_some());
@@ -282,7 +282,7 @@ fn describe_wanted(
     for &(key, table) in &edited {
         // The order in which `source` lists them decides which of two equal indexes is created.
         if !table.indexes.is_sorted_by_key(|index| !index.is_constraint)
-            && let Some(table) = reader.model.tables.get_mut(key)
+            && let Some(table) = reader.model.objects.tables_mut().get_mut(key)
         {
             table.indexes.sort_by_key(|index| !index.is_constraint);
         }
@@ -290,17 +290,17 @@ fn describe_wanted(
     let revalidated = reader.revalidated.clone();
     // Unless it is local, a change of one table can remove what the key of another needs.
     let checked = if reader.revalidates_all
-        || model.domains != old.model.domains
+        || model.domains() != old.model.domains()
         || model.native_collections != old.model.native_collections
     {
-        model.tables.iter().collect()
+        model.tables().iter().collect()
     } else if revalidated.is_empty() && is_local_change(&old.model, &model) {
         edited
     } else {
-        let mut changed = model.tables.list_differences(&old.model.tables, PartialEq::eq);
+        let mut changed = model.tables().list_changed(old.model.tables());
         changed.extend(&revalidated);
         let referencing = changed.iter().flat_map(|key| model.list_referencing(key));
-        let existing = changed.iter().filter_map(|key| model.tables.get_key_value(*key));
+        let existing = changed.iter().filter_map(|key| model.tables().get_key_value(key));
         BTreeMap::from_iter(existing.chain(referencing)).into_iter().collect()
     };
     let revalidates_all = reader.revalidates_all;
@@ -326,12 +326,12 @@ fn describe_wanted(
     let changed = list_changed_tables(old, &derivation);
     // A conversion can change any table.
     let keys: BTreeSet<_> = if reader.revalidates_all || old.stored.awaits_access_conversion() {
-        model.tables.keys().collect()
+        model.tables().keys().collect()
     } else {
         changed.iter().chain(old.outdated()).chain(&revalidated).collect()
     };
     let mut records = BTreeMap::new();
-    for (key, table) in keys.into_iter().filter_map(|key| model.tables.get_key_value(key)) {
+    for (key, table) in keys.into_iter().filter_map(|key| model.tables().get_key_value(key)) {
         let source = render_table(model, key, table);
         let described = derivation.collections[key].sql_table.as_deref().cloned();
         // Its declaration is partial, and only for the compiled catalog.

@@ -55,7 +55,7 @@ pub(super) fn follow_edits(
         // A dropped column gets the empty name, which matches no column of the new record.
         *name = follow_column(edits, name).unwrap_or_default().to_owned();
     };
-    let edited_table = model.tables.get(key);
+    let edited_table = model.tables().get(key);
     record.columns.iter_mut().for_each(|column| follow(edited_table, &mut column.name));
     record.columns.retain(|column| !column.name.is_empty());
     record.primary_key.iter_mut().for_each(|name| follow(edited_table, name));

@@ -24,7 +24,7 @@ impl CatalogExposure {
     /// The warnings that creating the tables in their current form would cause.
     pub fn list_table_warnings(&self) -> BTreeSet<String> {
         let model = &self.0;
-        let notices = model.tables.iter().flat_map(|(key, table)| {
+        let notices = model.tables().iter().flat_map(|(key, table)| {
             let FullName { schema, .. } = key;
             let old_version = None;
             let new_version = (table, model.is_exposed(schema));
@@ -35,14 +35,14 @@ impl CatalogExposure {
 
     /// The collections of the tables that have row-level security.
     pub fn list_secured_collections(&self) -> BTreeSet<String> {
-        let secured = self.0.tables.iter().filter(|(_, table)| table.has_row_security);
+        let secured = self.0.tables().iter().filter(|(_, table)| table.has_row_security);
         secured.map(|(key, table)| table.name_collection(key)).collect()
     }
 
     /// The names of the tables among `collections` that clients can use without row-level security.
     pub fn list_unsecured_tables(&self, collections: &BTreeSet<String>) -> Vec<String> {
         let mut names = Vec::new();
-        for (key, table) in &self.0.tables {
+        for (key, table) in self.0.tables() {
             if !table.has_row_security
                 && self.0.is_exposed(&key.schema)
                 && table.grants.list_roles().any(|role| !is_server_role(role))
@@ -78,13 +78,13 @@ impl CatalogExposure {
                     .extend(privileges.iter().map(|it| format!("{object}: {it} for {role}")));
             }
         };
-        for (key, table) in &self.0.tables {
+        for (key, table) in self.0.tables() {
             if key.schema == "public" && !table.has_row_security {
                 let grants = table.grants.list(GrantObject::Itself);
                 add(format!("table {}", describe_key(key)), grants.collect());
             }
         }
-        for (key, view) in &self.0.views {
+        for (key, view) in self.0.views() {
             // Without `security_invoker`, a view bypasses the policies of its tables.
             if key.schema == "public" && !view.is_invoker {
                 add(

@@ -71,9 +71,9 @@ fn choose_normalized_keys(
         // Find the previous version of the table. `stored_key` is its name before a rename. A table
         // that was dropped and created again has no previous version.
         let stored = match &table.stored_key {
-            Some(stored_key) => old.tables.get(stored_key),
+            Some(stored_key) => old.tables().get(stored_key),
             None if is_incremental && table.is_new => None,
-            None => old.tables.get(key),
+            None => old.tables().get(key),
         };
         let is_normalized = needs_normalized_keys(model, table)
             && stored.is_none_or(|it| !has_outdated_keys(old, it));
@@ -82,7 +82,7 @@ fn choose_normalized_keys(
         }
     }
     for (key, is_normalized) in chosen {
-        if let Some(table) = model.tables.get_mut(&key) {
+        if let Some(table) = model.objects.tables_mut().get_mut(&key) {
             table.has_normalized_keys = is_normalized;
         }
     }
@@ -104,7 +104,7 @@ pub(super) fn choose_forms(
             if index.origin.is_none() {
                 continue;
             }
-            let mut stored_indexes = old.tables.get(name).into_iter().flat_map(|it| &it.indexes);
+            let mut stored_indexes = old.tables().get(name).into_iter().flat_map(|it| &it.indexes);
             // Deploying unchanged project files must not change an index.
             if !is_incremental
                 && stored_indexes.any(|it| it.name == index.name && it.keys == index.keys)
@@ -127,7 +127,7 @@ pub(super) fn choose_forms(
         }
     }
     for (name, position, keys) in chosen {
-        if let Some(table) = model.tables.get_mut(&name) {
+        if let Some(table) = model.objects.tables_mut().get_mut(&name) {
             table.indexes[position].keys = keys;
         }
     }

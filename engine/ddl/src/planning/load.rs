@@ -7,7 +7,7 @@
 //! kind, so that types come before tables, and tables before views.
 
 use aerodb_engine::sql::StoredTrigger;
-use aerodb_proto::{SqlDefinitions, SqlObjectKind, SqlTableSchema};
+use aerodb_proto::{SqlDefinitions, SqlObjectIdentity, SqlObjectKind, SqlTableSchema};
 use aerodb_sql::FullName;
 use aerodb_sql::base::sqlstate;
 
@@ -16,12 +16,11 @@ use super::{DefinitionError, SqlFile, StoredCatalog, StoredCollection};
 use crate::commands::database_settings::read_setting_name;
 use crate::commands::reader::DefinitionReader;
 use crate::commands::script::{ScriptStatement, classify_script};
-use crate::derivation::codec::{
-    decode_identities, decode_name, decode_object, decode_shared, decode_table,
-};
+use crate::derivation::codec::{decode_identities, decode_object, decode_shared, decode_table};
 use crate::derivation::records::holds_decimals;
 use crate::model::{
-    CopyOnWrite, DefinitionModel, ModelFunction, ModelView, imply_collection, list_keys,
+    CopyOnWrite, DefinitionModel, ModelFunction, ModelObjects, ModelView, ObjectName,
+    imply_collection,
 };
 use crate::rendering::settings::AUTO_ENABLE_RLS;
 use crate::rendering::{is_generated, render_collection_clause, render_table_head};
@@ -259,7 +258,7 @@ pub(crate) fn load_native(stored: &StoredCatalog) -> DefinitionModel {
 /// Builds the model by decoding the typed records and parsing the SQL of the untyped ones.
 pub(crate) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, DefinitionError> {
     let definitions = &stored.definitions;
-    let mut model = start_model(stored)?;
+    let mut model = start_model(stored, ModelObjects::default())?;
     let collections = stored.collections.iter();
     let tables: Vec<_> = collections.filter_map(|it| add_collection(&mut model, it)).collect();
     let untyped: Vec<_> = tables.iter().filter(|(_, it)| it.declaration.is_none()).collect();
@@ -272,8 +271,8 @@ pub(crate) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, Def
         if definitions.declaration.is_none() {
             model = DefinitionModel { triggers: model.triggers, ..imported };
         } else {
-            model.tables = imported.tables;
-            model.sequences.extend(imported.sequences);
+            model.objects.tables_mut().extend(imported.tables().to_vec());
+            model.objects.sequences_mut().extend(imported.sequences().to_vec());
         }
     }
     add_shared_objects(&mut model, stored)?;
@@ -299,35 +298,20 @@ pub(super) fn load_similar(
     for collection in removed {
         model.native_collections.remove(&collection.name);
         model.triggers.remove(&collection.name);
-        let Some((key, record)) = collection.find_table_key().zip(collection.table.as_ref()) else {
-            continue;
-        };
-        model.tables.remove(&key);
-        for identity in &record.identities {
-            model.identities.remove(&decode_object(identity)?);
-        }
-        for sequence in record.declaration.iter().flat_map(|table| &table.sequences) {
-            model.sequences.remove(&decode_name(sequence.name.as_ref())?);
+        if let Some((_, record)) = collection.find_table_key().zip(collection.table.as_ref()) {
+            remove_objects(&mut model, &record.identities)?;
         }
     }
     if *earlier_shared != stored.definitions {
-        for identity in &earlier_shared.identities {
-            model.identities.remove(&decode_object(identity)?);
+        remove_objects(&mut model, &earlier_shared.identities)?;
+        for key in earlier.collations().keys() {
+            model.objects.remove(&ObjectName::Collation(key.clone()));
         }
-        let shared = start_model(stored)?;
-        // An owned sequence is stored with its table.
-        for key in list_keys(earlier.list_owned_sequences(None)) {
-            model.sequences.remove(&key);
-        }
-        model.sequences.extend(shared.sequences);
         model = DefinitionModel {
-            tables: model.tables,
-            sequences: model.sequences,
             native_collections: model.native_collections,
             triggers: model.triggers,
-            identities: model.identities,
             index: model.index,
-            ..shared
+            ..start_model(stored, model.objects)?
         };
         add_shared_objects(&mut model, stored)?;
     }
@@ -339,10 +323,23 @@ pub(super) fn has_untyped_definitions(stored: &StoredCatalog) -> bool {
     stored.definitions.declaration.is_none() && !stored.definitions.source.is_empty()
 }
 
-fn start_model(stored: &StoredCatalog) -> Result<DefinitionModel, DefinitionError> {
+fn remove_objects(
+    model: &mut DefinitionModel,
+    records: &[SqlObjectIdentity],
+) -> Result<(), DefinitionError> {
+    for record in records {
+        model.objects.remove(&decode_object(record)?);
+    }
+    Ok(())
+}
+
+fn start_model(
+    stored: &StoredCatalog,
+    objects: ModelObjects,
+) -> Result<DefinitionModel, DefinitionError> {
     match &stored.definitions.declaration {
-        Some(declaration) => Ok(decode_shared(&stored.definitions, declaration)?),
-        None => Ok(DefinitionModel::new()),
+        Some(declaration) => Ok(decode_shared(&stored.definitions, declaration, objects)?),
+        None => Ok(DefinitionModel { objects, ..DefinitionModel::new() }),
     }
 }
 
@@ -379,7 +376,7 @@ fn add_shared_objects(
     if definitions.declaration.is_none() && !definitions.postgres_rules {
         model.lenient_helpers = model.functions.iter().map(|it| it.source.clone()).collect();
     }
-    Ok(decode_identities(&mut model.identities, &definitions.identities)?)
+    Ok(decode_identities(&mut model.objects, &definitions.identities)?)
 }
 
 /// Adds the typed records of `tables`.
@@ -390,16 +387,16 @@ fn complete_model(
 ) -> Result<DefinitionModel, DefinitionError> {
     let definitions = &stored.definitions;
     for (key, record) in tables {
+        decode_identities(&mut model.objects, &record.identities)?;
         if let Some(declaration) = &record.declaration {
             decode_table(&mut model, key, declaration)?;
         }
-        decode_identities(&mut model.identities, &record.identities)?;
     }
     // The native API drops a collection without removing its comments.
     for record in definitions.identities.iter().filter(|it| it.kind() == SqlObjectKind::Relation) {
         let object = decode_object(record)?;
         if !model.has_object(&object, None) {
-            model.identities.remove(&object);
+            model.objects.remove(&object);
         }
     }
     Ok(model)
@@ -407,7 +404,7 @@ fn complete_model(
 
 /// Adds the views, functions and shared triggers, which typed records also store as source.
 fn add_routines(model: &mut DefinitionModel, stored: &StoredCatalog) {
-    model.views = stored.definitions.views.iter().map(ModelView::decode).collect();
+    model.objects.views_mut().extend(stored.definitions.views.iter().map(ModelView::decode));
     let functions = stored.definitions.functions.iter().filter(|it| !is_generated(&it.source));
     model.functions = functions.cloned().map(ModelFunction::decode).collect::<Vec<_>>().into();
     model.service_triggers = StoredTrigger::decode_shared(&stored.definitions);
@@ -430,7 +427,7 @@ fn import_sources(
     // SQL source does not record the order in which foreign keys were created; mark it unknown.
     model.inherit_key_order(None);
     for (key, record) in tables {
-        let Some(table) = model.tables.get_mut(key) else { continue };
+        let Some(table) = model.objects.tables_mut().get_mut(key) else { continue };
         table.is_new = false;
         // `source` does not show which columns round their numbers.
         let inexact =

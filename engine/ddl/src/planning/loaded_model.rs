@@ -33,7 +33,7 @@ impl RecordCounts {
     fn are_independent(self, stored: &StoredCatalog, model: &DefinitionModel) -> bool {
         // Duplicates collapse into one entry of the model, which makes the counts differ.
         self.untyped == 0
-            && self.identities + stored.definitions.identities.len() == model.identities.len()
+            && self.identities + stored.definitions.identities.len() == model.objects.len()
             && !has_untyped_definitions(stored)
     }
 }
@@ -52,7 +52,7 @@ pub(super) struct LoadedModel {
     pub(super) definitions: CopyOnWrite<SqlDefinitions>,
     counts: RecordCounts,
     /// Whether each record contributes to the model regardless of the others.
-    is_independent: bool,
+    pub(super) is_independent: bool,
 }
 
 impl LoadedModel {

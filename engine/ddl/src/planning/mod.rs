@@ -276,7 +276,7 @@ fn plan_replacement(
         }
         // A revert must restore each key exactly as it was.
         if revert_origins.is_none() {
-            for (key, table) in &old.model.tables {
+            for (key, table) in old.model.tables() {
                 reader.kept_keys.insert(key.clone(), table.primary_key.clone());
                 reader.stored_indexes.insert(key.clone(), table.indexes.clone());
             }

@@ -96,7 +96,7 @@ impl RecordedChange<'_> {
                 ));
             }
             if let Some(translation) = &mut record.translation
-                && let Some(table) = wanted.model.tables.get(&*key)
+                && let Some(table) = wanted.model.tables().get(&*key)
             {
                 repeat_row_checks(&wanted.model, table, &mut translation.findings);
             }
@@ -160,10 +160,10 @@ impl RecordedChange<'_> {
             return Vec::new();
         }
         let before =
-            self.old.find_table(stored_name).and_then(|(key, _)| self.old.model.tables.get(key));
+            self.old.find_table(stored_name).and_then(|(key, _)| self.old.model.tables().get(key));
         let Some((recorded, before)) = recorded.zip(before) else { return Vec::new() };
         let mut names = Vec::new();
-        for constraint in list_triggered(key, &self.wanted.model.tables[key], translation) {
+        for constraint in list_triggered(key, self.wanted.model.tables().expect(key), translation) {
             if constraint.is_declared_by(before) {
                 let name = free_name(&constraint.index.name, |_| false);
                 names.extend([format!("{name}_lookup"), name]);
@@ -285,7 +285,7 @@ pub(super) fn accept_kept_policies(old: &StoredState<'_>, model: &mut Definition
                 }
             }
         };
-    for (key, table) in &mut model.tables {
+    for (key, table) in model.objects.tables_mut() {
         if let Some(derived) = old.tables.get(key) {
             accept(
                 &mut table.policies,
@@ -312,9 +312,9 @@ fn has_same_access(old: &DefinitionModel, new: &DefinitionModel) -> bool {
         && old.grants.list_usage().all(|(schema, role)| new.grants.has_usage(schema, role))
         && has_same_policies(&old.file_policies, &new.file_policies)
         && old.functions.iter().all(|function| new.functions.contains(function))
-        && old.views.iter().all(|(key, view)| new.views.get(key) == Some(view))
-        && old.tables.iter().all(|(key, table)| {
-            new.tables.get(key).is_some_and(|wanted| has_same_table_access(table, wanted))
+        && old.views().iter().all(|(key, view)| new.views().get(key) == Some(view))
+        && old.tables().iter().all(|(key, table)| {
+            new.tables().get(key).is_some_and(|wanted| has_same_table_access(table, wanted))
         })
 }
 

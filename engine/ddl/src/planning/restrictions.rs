@@ -101,10 +101,10 @@ impl AccessSnapshot {
         let replaced =
             changes.filter(|it| it.is_recreated || it.after.is_none() || it.renamed_from.is_some());
         let tables =
-            model.tables.iter().map(|(key, it)| (key.clone(), TableOpening::describe(key, it)));
+            model.tables().iter().map(|(key, it)| (key.clone(), TableOpening::describe(key, it)));
         Ok(Self {
             tables: tables.collect(),
-            views: model.views,
+            views: model.views().to_vec().into_iter().collect(),
             functions: model.functions.to_vec(),
             replaced: replaced.map(|change| change.stored_name().to_owned()).collect(),
         })

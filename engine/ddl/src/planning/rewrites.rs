@@ -72,7 +72,7 @@ impl<'t> TableVersion<'t> {
     fn find_labels(self, column: &str) -> &'t [String] {
         let column_type = self.table.find_column(column).map(|it| &it.column_type);
         let key = column_type.and_then(|it| self.model.resolve_type(it).named());
-        key.and_then(|key| self.model.enums.get(key)).map_or(&[], Vec::as_slice)
+        key.and_then(|key| self.model.enums().get(key)).map_or(&[], Vec::as_slice)
     }
 }
 

@@ -29,7 +29,7 @@ fn locate(model: &DefinitionModel, named: &BTreeSet<FullName>, key: &FullName) -
     if named.contains(key) {
         return Some(Kind::Sequence(format!("{}.{}", key.schema, key.name)));
     }
-    let (table, _) = model.sequences.get(key)?.owner.as_ref()?;
+    let (table, _) = model.sequences().get(key)?.owner.as_ref()?;
     Some(Kind::Counter(model.name_collection(table)))
 }
 
@@ -53,18 +53,19 @@ pub(super) fn list_sequence_moves(
     let model = &reader.model;
     let mut moves = Vec::new();
     let mut warnings = Vec::new();
-    let mut affected = model.sequences.list_differences(&old.model.sequences, PartialEq::eq);
+    let mut affected = model.sequences().list_changed(old.model.sequences());
     affected.extend(reader.sequence_origins.keys());
     affected.extend(named_before.symmetric_difference(&named_after));
     let changed = changes.iter().filter_map(|change| model.find_stored_in(&change.name));
     for (table, _) in changed.chain(model.list_edited_tables(&old.model)) {
         affected.extend(model.list_owned_sequences(Some(table)).into_iter().map(|(key, _)| key));
     }
-    for (key, sequence) in affected.into_iter().filter_map(|it| model.sequences.get_key_value(it)) {
+    for (key, sequence) in affected.into_iter().filter_map(|it| model.sequences().get_key_value(it))
+    {
         let Some(destination) = locate(model, &named_after, key) else { continue };
         let origin = reader.sequence_origins.get(key).map_or(Some(key), Option::as_ref);
         let source = origin.and_then(|it| locate(&old.model, &named_before, it));
-        let owner = sequence.owner.as_ref().and_then(|(table, _)| model.tables.get(table));
+        let owner = sequence.owner.as_ref().and_then(|(table, _)| model.tables().get(table));
         let is_needed = match (&source, &destination) {
             (None, Kind::Sequence(_)) => false,
             // The counter of a key without a default has followed the inserted keys.

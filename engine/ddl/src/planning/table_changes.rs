@@ -61,7 +61,7 @@ pub(crate) struct WantedTable<'c> {
 impl<'c> TableComparison<'c> {
     /// The stored table whose collection is `name`.
     pub(super) fn find_stored(self, name: &str) -> Option<(&'c FullName, &'c ModelTable)> {
-        self.old.model.tables.get_key_value(self.old.find_table(name)?.0)
+        self.old.model.tables().get_key_value(self.old.find_table(name)?.0)
     }
 
     /// The name that the stored collection `name` gets, if a wanted table has it as its origin.
@@ -111,7 +111,7 @@ impl<'c> TableComparison<'c> {
         let stored = match origin {
             Some(origin) => self.find_stored(origin).map(|(_, table)| table),
             None if self.is_incremental && table.is_new => None,
-            None => self.old.model.tables.get(key),
+            None => self.old.model.tables().get(key),
         };
         let (Some(before), Some(stored), Some(stored_record)) =
             (change.before.clone(), stored, self.old.find_record(stored_name))

@@ -97,8 +97,8 @@ fn declare_stated_grants(model: &mut DefinitionModel, stored: &DefinitionModel) 
         };
         CLIENT_ROLES.iter().all(has_all)
     };
-    for (key, table) in &mut model.tables {
-        let held = stored.tables.get(key).map(|table| &table.grants);
+    for (key, table) in model.objects.tables_mut() {
+        let held = stored.tables().get(key).map(|table| &table.grants);
         if is_open(&table.grants) && held.is_none_or(|it| !is_open(it) || is_declared(it)) {
             for role in CLIENT_ROLES {
                 for operation in ROW_OPERATIONS {
@@ -115,11 +115,11 @@ fn is_declared(grants: &GrantSet) -> bool {
 
 /// The grants on each table, view, sequence and function, by its name in a `GRANT`.
 fn list_objects(model: &DefinitionModel) -> BTreeMap<String, &GrantSet> {
-    let tables = model.tables.iter().map(|(key, table)| (key, &table.grants));
-    let views = model.views.iter().map(|(key, view)| (key, &view.grants));
+    let tables = model.tables().iter().map(|(key, table)| (key, &table.grants));
+    let views = model.views().iter().map(|(key, view)| (key, &view.grants));
     let relations = tables.chain(views).map(|(key, it)| (format!("table {}", quote_key(key)), it));
     let functions = model.functions.iter().map(|it| (name_function(&it.source), &it.grants));
-    let sequences = model.sequences.iter().map(|(key, it)| (name_sequence(key), &it.grants));
+    let sequences = model.sequences().iter().map(|(key, it)| (name_sequence(key), &it.grants));
     relations.chain(sequences).chain(functions).collect()
 }
 
@@ -133,16 +133,16 @@ fn name_function(source: &str) -> String {
 
 /// Assigns `grants`, whose keys are those of [`list_objects`].
 fn replace_grants(model: &mut DefinitionModel, mut grants: BTreeMap<String, GrantSet>) {
-    let relations: Vec<_> = model.tables.keys().chain(model.views.keys()).cloned().collect();
+    let relations: Vec<_> = model.tables().keys().chain(model.views().keys()).cloned().collect();
     for key in relations {
         let Some(kept) = grants.remove(&format!("table {}", quote_key(&key))) else { continue };
-        if let Some(view) = model.views.get_mut(&key) {
+        if let Some(view) = model.objects.views_mut().get_mut(&key) {
             view.grants = kept;
-        } else if let Some(table) = model.tables.get_mut(&key) {
+        } else if let Some(table) = model.objects.tables_mut().get_mut(&key) {
             table.grants = kept;
         }
     }
-    for (key, sequence) in model.sequences.iter_mut() {
+    for (key, sequence) in model.objects.sequences_mut().into_iter() {
         if let Some(kept) = grants.remove(&name_sequence(key)) {
             sequence.grants = kept;
         }

@@ -148,12 +148,12 @@ pub(crate) fn render_owner(
 ) -> Option<String> {
     let (keyword, name) = match object {
         ObjectName::Schema(name) => ("schema", quote_name(name)),
-        ObjectName::Type(key) if model.domains.contains_key(key) => ("domain", quote_key(key)),
+        ObjectName::Type(key) if model.domains().contains_key(key) => ("domain", quote_key(key)),
         ObjectName::Type(key) => ("type", quote_key(key)),
-        ObjectName::Relation(key) if model.tables.contains_key(key) => ("table", quote_key(key)),
-        ObjectName::Relation(key) if model.views.contains_key(key) => ("view", quote_key(key)),
+        ObjectName::Relation(key) if model.tables().contains_key(key) => ("table", quote_key(key)),
+        ObjectName::Relation(key) if model.views().contains_key(key) => ("view", quote_key(key)),
         // The sequence of a column follows its table.
-        ObjectName::Relation(key) if model.sequences.get(key)?.owner.is_none() => {
+        ObjectName::Relation(key) if model.sequences().get(key)?.owner.is_none() => {
             ("sequence", quote_key(key))
         }
         _ => return None,

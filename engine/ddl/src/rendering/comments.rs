@@ -37,6 +37,7 @@ pub(crate) fn render_comment_target(
         ObjectName::Publication(name) => return Ok(format!("publication {}", quote_name(name))),
         ObjectName::EventTrigger(name) => return Ok(format!("event trigger {}", quote_name(name))),
         ObjectName::BuiltInFunction(signature) => return Ok(format!("function {signature}")),
+        ObjectName::Collation(key) => return Ok(format!("collation {}", quote_key(key))),
         ObjectName::Function { .. } => {
             let head =
                 RoutineHead::read(object.find_function(catalog).map_or("", |it| it.source()))?;
@@ -49,7 +50,7 @@ pub(crate) fn render_comment_target(
     let name = quote_name(&part.name);
     Ok(match part.kind {
         PartKind::Whole if !is_type => format!("{} {parent}", name_relation_kind(model, key)),
-        PartKind::Whole if model.domains.contains_key(key) => format!("domain {parent}"),
+        PartKind::Whole if model.domains().contains_key(key) => format!("domain {parent}"),
         PartKind::Whole => format!("type {parent}"),
         PartKind::Column => format!("column {parent}.{name}"),
         PartKind::Index => format!("index {}.{name}", quote_name(&key.schema)),
@@ -67,11 +68,11 @@ pub(crate) fn render_comment_target(
 /// The keyword for a relation. A materialized view normally counts as a table. Only the model of an
 /// export lists it among both the tables and the views.
 fn name_relation_kind(model: &DefinitionModel, key: &FullName) -> &'static str {
-    if model.sequences.contains_key(key) {
+    if model.sequences().contains_key(key) {
         "sequence"
-    } else if !model.views.contains_key(key) {
+    } else if !model.views().contains_key(key) {
         "table"
-    } else if model.tables.contains_key(key) {
+    } else if model.tables().contains_key(key) {
         "materialized view"
     } else {
         "view"

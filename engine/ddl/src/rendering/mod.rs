@@ -283,7 +283,7 @@ fn group_grants(grants: &GrantSet) -> impl Iterator<Item = (String, String)> {
 
 /// The options of a sequence, such as its start, increment and bounds.
 pub(crate) fn render_steps(model: &DefinitionModel, key: &FullName) -> String {
-    let Some(sequence) = model.sequences.get(key) else { return String::new() };
+    let Some(sequence) = model.sequences().get(key) else { return String::new() };
     let minimum = *model.find_sequence_range(key).start();
     // The default start is the minimum.
     let states_all = sequence.bounds.is_some() || (sequence.start == 1 && minimum != 1);
@@ -474,8 +474,8 @@ pub(crate) fn render_definitions(model: &DefinitionModel) -> String {
     }
     statements.extend(access::render_role_access(model));
     statements.extend(model.publication.render());
-    statements.extend(model.collations.values().map(render_collation));
-    for (key, labels) in &model.enums {
+    statements.extend(model.collations().values().map(render_collation));
+    for (key, labels) in model.enums() {
         let labels = labels.iter().map(|label| quote_string(label)).collect::<Vec<_>>().join(", ");
         statements.push(format!("create type {} as enum ({labels})", quote_key(key)));
     }
@@ -487,7 +487,7 @@ pub(crate) fn render_definitions(model: &DefinitionModel) -> String {
         let fields = fields.iter().map(render).collect::<Vec<_>>().join(", ");
         statements.push(format!("create type {} as ({fields})", quote_key(key)));
     }
-    for (key, domain) in &model.domains {
+    for (key, domain) in model.domains() {
         let base = render_type(&domain.base);
         let mut statement = format!("create domain {} as {base}", quote_key(key));
         statement.extend(domain.is_not_null.then_some(" not null"));

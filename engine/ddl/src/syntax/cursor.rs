@@ -113,6 +113,16 @@ impl<'t> StatementCursor<'t> {
         Ok(name)
     }
 
+    /// Consumes `keywords` if the name of the only tablespace follows them.
+    pub(crate) fn eat_default_tablespace(&mut self, keywords: &str) -> bool {
+        let mut ahead = *self;
+        let is_next = ahead.eat(keywords) && ahead.read_name().is_ok_and(|it| it == "pg_default");
+        if is_next {
+            *self = ahead;
+        }
+        is_next
+    }
+
     /// Reads a name that can contain line breaks and tabs, such as that of a policy.
     pub(crate) fn read_label(&mut self) -> SqlResult<String> {
         let is_unprintable = |it: char| it.is_control() && !it.is_ascii_whitespace();

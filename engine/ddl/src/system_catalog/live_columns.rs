@@ -103,7 +103,7 @@ fn read_last_value(
     let key = FullName::new(row.values[0].to_string(), row.values[1].to_string());
     // The counter of a temporary table's serial column is looked up by its table and column.
     if key.schema == LISTED_TEMPORARY_SCHEMA
-        && let Some(sequence) = catalog.model.sequences.get(&key)
+        && let Some(sequence) = catalog.model.sequences().get(&key)
         && let Some((FullName { name: table, .. }, column)) = &sequence.owner
     {
         return Ok(context

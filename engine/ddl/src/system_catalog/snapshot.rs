@@ -18,7 +18,7 @@ use super::objects::{
     TypeEntry,
 };
 use super::row_set::RowSet;
-use crate::model::{CatalogIdentities, DefinitionModel};
+use crate::model::{DefinitionModel, ModelObjects, ObjectName, ObjectPart, PartKind};
 
 /// The work that a query is charged for loading one table, function or type.
 const LOADED_OBJECT_UNITS: usize = 8;
@@ -34,7 +34,7 @@ pub(crate) struct CatalogSnapshot {
     pub(crate) model: DefinitionModel,
     pub(crate) compiled: SqlCatalog,
     /// The OIDs, comments and annotations of the model's objects.
-    pub(super) identities: CatalogIdentities,
+    pub(super) identities: ModelObjects,
     /// The tables that present system collections, such as `auth.users`.
     pub(super) service_tables: Vec<FullName>,
     /// Tells a session whether its copy with temporary tables is still current.
@@ -61,6 +61,21 @@ pub(crate) struct CatalogSnapshot {
 impl CatalogSnapshot {
     /// Creates a snapshot with empty caches. `schema` must be the compiled form of `model`.
     pub(crate) fn new(model: DefinitionModel, schema: &SqlSchema) -> Self {
+        let identities = model.list_identities(schema.catalog(), model.tables().keys());
+        Self::with_identities(model, identities, schema)
+    }
+
+    /// Like [`Self::new`], if the tables were decoded from records that have all their IDs.
+    pub(crate) fn of_typed_tables(model: DefinitionModel, schema: &SqlSchema) -> Self {
+        let identities = model.list_identities(schema.catalog(), []);
+        Self::with_identities(model, identities, schema)
+    }
+
+    fn with_identities(
+        model: DefinitionModel,
+        identities: ModelObjects,
+        schema: &SqlSchema,
+    ) -> Self {
         let services = schema.list_service_views();
         let definitions = services.map(|mapped| &mapped.table.definition);
         let mut service_tables: Vec<_> = definitions
@@ -70,7 +85,7 @@ impl CatalogSnapshot {
         service_tables.push(FullName::new("realtime", "messages"));
         service_tables.sort();
         Self {
-            identities: model.list_identities(schema.catalog()),
+            identities,
             compiled: schema.catalog().clone(),
             model,
             service_tables,
@@ -106,7 +121,16 @@ impl SystemCatalog for CatalogSnapshot {
     }
 
     fn identify_column(&self, table: &SqlTable, name: &str) -> Option<WireColumn> {
-        let relation = self.relations().find(&table.definition.schema, &table.definition.name)?;
+        let key = FullName::new(&table.definition.schema, &table.definition.name);
+        // Most queries ask this, so it must not list all relations.
+        if self.model.tables().contains_key(&key) {
+            let object = ObjectName::Relation(key);
+            let number =
+                self.identities.find_id(&object, &ObjectPart::new(PartKind::Column, name))?;
+            let table_oid = self.identities.find_id(&object, &ObjectPart::WHOLE)?;
+            return Some(WireColumn { table_oid, number: number.try_into().ok()? });
+        }
+        let relation = self.find_relation(&key)?;
         let number = self.find_column(relation, name)?.number.try_into().ok()?;
         Some(WireColumn { table_oid: relation.oid, number })
     }

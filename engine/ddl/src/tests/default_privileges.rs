@@ -50,7 +50,9 @@ fn a_temporary_table_is_closed_to_custom_roles() {
         crate::commands::table_copies::expand_table(script, &mut BTreeSet::new()).unwrap();
     apply(&mut stored, &expanded);
     let model = run_guarded(|| load_stored(&stored)).unwrap();
-    assert!(model.tables[&FullName::new("public", "scratch")].grants.iter().next().is_none());
+    assert!(
+        model.tables().expect(&FullName::new("public", "scratch")).grants.iter().next().is_none()
+    );
 }
 
 #[test]
@@ -67,7 +69,7 @@ fn project_files_store_privileges_on_types_and_the_database() {
         (grade, AnnotationKind::TypePrivileges, "usage anon"),
         (ObjectName::of_database(), AnnotationKind::DatabasePrivileges, "create anon"),
     ] {
-        let entries = model.identities.list_values(&object, kind);
+        let entries = model.objects.list_values(&object, kind);
         assert!(entries.iter().any(|entry| entry == expected), "{entries:?}");
     }
 }
@@ -102,7 +104,9 @@ fn a_moved_table_is_closed_to_the_custom_roles_of_its_target() {
     let script = crate::suspend_custom_defaults(&stored, moved).unwrap();
     apply(&mut stored, &script);
     let after = run_guarded(|| load_stored(&stored)).unwrap();
-    assert!(after.tables[&FullName::new("public", "moved")].grants.iter().next().is_none());
+    assert!(
+        after.tables().expect(&FullName::new("public", "moved")).grants.iter().next().is_none()
+    );
     assert_eq!(after.grants, before.grants);
 }
 
@@ -132,7 +136,7 @@ fn inert_privileges_are_recorded_but_never_in_force() {
     apply(&mut stored, SCHEMA);
     apply(&mut stored, change);
     let model = run_guarded(|| load_stored(&stored)).unwrap();
-    let grants = &model.tables[&FullName::new("public", "closed")].grants;
+    let grants = &model.tables().expect(&FullName::new("public", "closed")).grants;
     assert_eq!(grants.iter_recorded().count(), 6);
     assert_eq!(grants.iter().next(), None);
     assert!(!diff_change(SCHEMA, change).script.contains("truncate"));
@@ -143,7 +147,7 @@ fn push_notes(stored: &mut StoredCatalog, content: &str) -> Vec<&'static str> {
     let plan = plan_files(stored, &[SqlFile { name: "notes", content }]).unwrap();
     *stored = apply_plan(stored, &plan);
     let model = run_guarded(|| load_stored(stored)).unwrap();
-    let grants = model.tables[&FullName::new("public", "notes")].grants.iter();
+    let grants = model.tables().expect(&FullName::new("public", "notes")).grants.iter();
     grants.filter(|grant| grant.role == "anon").map(|grant| grant.privilege).collect()
 }
 
@@ -210,7 +214,7 @@ fn push_older(stored: &mut StoredCatalog, content: &str) -> Vec<String> {
 fn list_open_sequences(stored: &mut StoredCatalog, plan: crate::DefinitionPlan) -> Vec<String> {
     *stored = apply_plan(stored, &plan);
     let model = run_guarded(|| load_stored(stored)).unwrap();
-    let sequences = model.sequences.iter();
+    let sequences = model.sequences().iter();
     let open = sequences.filter(|(_, it)| it.grants.list_roles().any(|role| role == "anon"));
     open.map(|(key, _)| key.name.clone()).collect()
 }

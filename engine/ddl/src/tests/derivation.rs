@@ -280,7 +280,7 @@ fn dropping_a_serial_table_checks_other_tables_only_if_they_use_its_sequence() {
     );
     for (table, is_used) in [("drafts", false), ("orders", true)] {
         let mut reader = StoredState::load(&stored).unwrap().start_reader();
-        reader.model.tables.remove(&FullName::new("public", table));
+        reader.model.objects.tables_mut().remove(&FullName::new("public", table));
         reader.drop_owned_sequences(&FullName::new("public", table), None);
         assert_eq!(reader.revalidates_all, is_used, "{table}");
     }

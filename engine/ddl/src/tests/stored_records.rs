@@ -52,17 +52,17 @@ pub(super) fn check_round_trip(stored: &StoredCatalog) {
     let [decoded, imported] = [stored, &remove_typed_records(stored)].map(|catalog| {
         let mut model = run_guarded(|| load_stored(catalog)).unwrap();
         // Only typed records have these details, so they are excluded from the comparison.
-        model.identities = Default::default();
+        model.objects.reset_identities();
         model.inherit_key_order(None);
         model.lenient_helpers.clear();
-        for table in model.tables.values_mut() {
+        for table in model.objects.tables_mut().values_mut() {
             table.has_normalized_keys = false;
         }
         model
     });
     // Comparing each table first gives a shorter message on failure.
-    for (key, table) in &decoded.tables {
-        assert_eq!(Some(table), imported.tables.get(key));
+    for (key, table) in decoded.tables() {
+        assert_eq!(Some(table), imported.tables().get(key));
     }
     assert_eq!(decoded, imported);
 }
@@ -81,7 +81,7 @@ fn list_identities(stored: &StoredCatalog) -> BTreeSet<(u32, String)> {
 
 fn find_id(stored: &StoredCatalog, table: &str, part: &ObjectPart) -> u32 {
     let table = ObjectName::Relation(FullName::new("public", table));
-    load_stored(stored).unwrap().identities.find_id(&table, part).unwrap()
+    load_stored(stored).unwrap().objects.find_id(&table, part).unwrap()
 }
 
 #[test]

@@ -42,7 +42,7 @@ impl ColumnField {
             name,
             kind: find_kind(model, base, &BTreeMap::new()),
             type_name: describe_type(base),
-            labels: base.named().and_then(|key| model.enums.get(key)).cloned(),
+            labels: base.named().and_then(|key| model.enums().get(key)).cloned(),
             has_c_collation: model.has_c_collation(column),
         }
     }
@@ -95,7 +95,7 @@ pub(crate) fn find_kind(
     let element = match &base.element {
         ElementType::Named(key) => match rows.get(key) {
             Some(row) => row.clone(),
-            None if model.composite_types.contains_key(key) => return ColumnKind::Json,
+            None if model.composite_types().contains_key(key) => return ColumnKind::Json,
             None => ColumnKind::Text,
         },
         ElementType::BuiltIn(name) => match name.split('(').next().unwrap_or_default() {

@@ -64,7 +64,7 @@ impl TableLayout {
             [] | [_] => RowKey::Absent,
             _ => RowKey::Several,
         };
-        let is_stored = model.tables.contains_key(key) || model.is_native(key);
+        let is_stored = model.tables().contains_key(key) || model.is_native(key);
         Self {
             key: key.clone(),
             collection: if is_stored { model.name_collection(key) } else { String::new() },

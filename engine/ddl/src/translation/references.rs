@@ -22,7 +22,7 @@ pub(crate) const REFERRERS_MAX: usize = 512;
 
 /// Whether a key references something other than a table's ID, so that only SQL can enforce it.
 pub(crate) fn is_sql_key(model: &DefinitionModel, key: &ForeignKey) -> bool {
-    match model.tables.get(&key.table) {
+    match model.tables().get(&key.table) {
         Some(target) => !key.references_id(&target.primary_key),
         None => model.is_native(&key.table) && !key.references_id(&["id".to_owned()]),
     }
@@ -30,7 +30,7 @@ pub(crate) fn is_sql_key(model: &DefinitionModel, key: &ForeignKey) -> bool {
 
 /// Whether the IDs of a table or native collection are integers.
 pub(crate) fn has_integer_ids(model: &DefinitionModel, key: &FullName) -> bool {
-    match model.tables.get(key) {
+    match model.tables().get(key) {
         Some(table) => model.find_integer_id(table).is_some(),
         // The map tells, for each collection that SQL did not create, whether it has integer IDs.
         None => key.schema == "public" && model.native_collections.get(&key.name) == Some(&true),
@@ -74,7 +74,7 @@ fn find_target(model: &DefinitionModel, key: &ForeignKey) -> Result<String, Box<
     }
     let target = format!("{}.{}", key.table.schema, key.table.name);
     let is_to_users = is_key(&key.table, "auth", "users");
-    if !(is_to_users || model.tables.contains_key(&key.table) || model.is_native(&key.table)) {
+    if !(is_to_users || model.tables().contains_key(&key.table) || model.is_native(&key.table)) {
         return refuse(
             format!("{target} is not migrated to a collection"),
             "enforce the foreign key in a function that performs the write",

@@ -51,23 +51,25 @@ impl<K, V> Node<K, V> {
     }
 }
 
-/// The position of the child to which `key` belongs.
-fn choose_child<K: Borrow<Q>, V, Q: Ord + ?Sized>(children: &[Arc<Node<K, V>>], key: &Q) -> usize {
-    // The first child is left out of the search, because it also takes all smaller keys.
-    children[1..].partition_point(|child| child.first_key().borrow() <= key)
+/// Returns a function that compares a stored key with `key`.
+fn compare_with<K: Borrow<Q>, Q: Ord + ?Sized>(key: &Q) -> impl Fn(&K) -> Ordering + Copy {
+    move |stored| stored.borrow().cmp(key)
 }
 
-/// The position of `key`, or else the position at which it belongs.
-fn search_leaf<K: Borrow<Q>, V, Q: Ord + ?Sized>(
-    entries: &[(K, V)],
-    key: &Q,
-) -> Result<usize, usize> {
+/// The position of the child to which the key belongs that `compare` looks for.
+fn choose_child<K, V>(children: &[Arc<Node<K, V>>], compare: impl Fn(&K) -> Ordering) -> usize {
+    // The first child is left out of the search, because it also takes all smaller keys.
+    children[1..].partition_point(|child| compare(child.first_key()).is_le())
+}
+
+/// The position of that key, or else the position at which it belongs.
+fn search_leaf<K, V>(entries: &[(K, V)], compare: impl Fn(&K) -> Ordering) -> Result<usize, usize> {
     let mut start = 0;
     let mut end = entries.len();
     // Unlike `binary_search_by`, this stops at the first match, which saves comparisons of names.
     while start < end {
         let middle = (start + end) / 2;
-        match entries[middle].0.borrow().cmp(key) {
+        match compare(&entries[middle].0) {
             Ordering::Less => start = middle + 1,
             Ordering::Equal => return Ok(middle),
             Ordering::Greater => end = middle,
@@ -90,7 +92,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
     /// Returns the former value, and the node that must follow this one if it has split.
     fn insert(&mut self, key: K, value: V) -> (Option<V>, Option<Self>) {
         match self {
-            Self::Leaf(entries) => match search_leaf(entries, &key) {
+            Self::Leaf(entries) => match search_leaf(entries, compare_with(&key)) {
                 Ok(position) => (Some(std::mem::replace(&mut entries[position].1, value)), None),
                 Err(position) => {
                     entries.insert(position, (key, value));
@@ -98,7 +100,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
                 }
             },
             Self::Branch(children) => {
-                let position = choose_child(children, &key);
+                let position = choose_child(children, compare_with(&key));
                 let (former, upper) = Arc::make_mut(&mut children[position]).insert(key, value);
                 if let Some(upper) = upper {
                     children.insert(position + 1, Arc::new(upper));
@@ -113,9 +115,11 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         K: Borrow<Q>,
     {
         match self {
-            Self::Leaf(entries) => search_leaf(entries, key).ok().map(|at| &mut entries[at].1),
+            Self::Leaf(entries) => {
+                search_leaf(entries, compare_with(key)).ok().map(|at| &mut entries[at].1)
+            }
             Self::Branch(children) => {
-                let position = choose_child(children, key);
+                let position = choose_child(children, compare_with(key));
                 Arc::make_mut(&mut children[position]).get_mut(key)
             }
         }
@@ -127,9 +131,11 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         K: Borrow<Q>,
     {
         match self {
-            Self::Leaf(entries) => search_leaf(entries, key).ok().map(|at| entries.remove(at).1),
+            Self::Leaf(entries) => {
+                search_leaf(entries, compare_with(key)).ok().map(|at| entries.remove(at).1)
+            }
             Self::Branch(children) => {
-                let position = choose_child(children, key);
+                let position = choose_child(children, compare_with(key));
                 let value = Arc::make_mut(&mut children[position]).remove(key);
                 if children[position].is_empty() {
                     children.remove(position);
@@ -278,12 +284,18 @@ impl<K, V> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
+        self.find_by(compare_with(key))
+    }
+
+    /// The entry for whose key `compare` returns `Equal`. It must agree with the order of the keys.
+    #[inline]
+    pub fn find_by(&self, compare: impl Fn(&K) -> Ordering + Copy) -> Option<(&K, &V)> {
         let mut node = self.root.as_deref()?;
         loop {
             match node {
-                Node::Branch(children) => node = &children[choose_child(children, key)],
+                Node::Branch(children) => node = &children[choose_child(children, compare)],
                 Node::Leaf(entries) => {
-                    let (key, value) = &entries[search_leaf(entries, key).ok()?];
+                    let (key, value) = &entries[search_leaf(entries, compare).ok()?];
                     return Some((key, value));
                 }
             }
@@ -313,10 +325,10 @@ impl<K: Ord, V> SharedMap<K, V> {
     pub fn iter_from(&self, start: &K) -> SharedEntries<'_, K, V> {
         let mut rest = self.iter();
         while rest.peek_node().is_some() {
-            rest.siblings = &rest.siblings[choose_child(rest.siblings, start)..];
+            rest.siblings = &rest.siblings[choose_child(rest.siblings, compare_with(start))..];
             rest.open_node();
         }
-        let (Ok(position) | Err(position)) = search_leaf(rest.entries, start);
+        let (Ok(position) | Err(position)) = search_leaf(rest.entries, compare_with(start));
         rest.entries = &rest.entries[position..];
         rest
     }

@@ -395,7 +395,7 @@ impl<'h> BlockHost<'h> {
         let mut facts = CodeFacts::of_script(source);
         self.reader.compile()?.catalog().add_reachable_code(&mut facts);
         // The facts do not include the columns that a view uses.
-        let mut views = self.reader.model.views.keys();
+        let mut views = self.reader.model.views().keys();
         let reads_view = views.any(|FullName { schema, name }| {
             facts.reads.iter().any(|read| read.can_mean(schema, name))
         });

@@ -31,9 +31,10 @@ impl Definition {
     ) -> SqlResult<BoundNames> {
         let report_invalid =
             || SqlError::new(sqlstate::UNDEFINED_OBJECT, "it needs an object that does not exist");
-        let column = model.tables.get(&self.parent).and_then(|it| it.find_column(&self.name));
+        let column = model.tables().get(&self.parent).and_then(|it| it.find_column(&self.name));
         let column_type = || column.map(|column| render_type(&column.column_type));
-        let base_type = || model.domains.get(&self.parent).map(|domain| render_type(&domain.base));
+        let base_type =
+            || model.domains().get(&self.parent).map(|domain| render_type(&domain.base));
         let mut context = ExpressionContext::default();
         match self.kind {
             DefinitionKind::View => return catalog.bind_query_names(&self.source),
@@ -72,7 +73,7 @@ impl Definition {
             .filter(|pair| pair[1].is("."))
             .filter_map(|pair| pair[0].name())
             .collect();
-        let partitions = model.tables.get(&self.parent)?.list_partitions();
+        let partitions = model.tables().get(&self.parent)?.list_partitions();
         partitions
             .map(|FullName { name, .. }| name)
             .find(|name| qualifiers.contains(name.as_str()))

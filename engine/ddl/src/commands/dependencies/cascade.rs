@@ -87,13 +87,13 @@ impl DefinitionReader {
 
     /// Adds the columns and domains that have the type `key`.
     fn add_typed_objects(&self, key: &FullName, set: &mut DropSet) {
-        for (name, domain) in &self.model.domains {
+        for (name, domain) in self.model.domains() {
             if domain.base.named() == Some(key) {
                 let description = format!("domain {}", describe_key(name));
                 set.add_object(CatalogObject::Type(name.clone()), description);
             }
         }
-        for (name, table) in &self.model.tables {
+        for (name, table) in self.model.tables() {
             for column in table.columns.iter().filter(|it| it.column_type.named() == Some(key)) {
                 let description = format!("column {} of table {}", column.name, describe_key(name));
                 set.add_object(CatalogObject::column(name, &column.name), description);

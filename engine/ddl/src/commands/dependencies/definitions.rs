@@ -116,9 +116,9 @@ impl DefinitionModel {
         visit: &mut dyn FnMut(DefinitionKind, &FullName, &str, &str),
     ) {
         // Equal tables can differ in their inert parts, so only a shared one is skipped.
-        let keys = self.tables.list_differences(&other.tables, ModelTable::is_shared_with);
+        let keys = self.tables().list_differences(other.tables(), ModelTable::is_shared_with);
         let unshared: Vec<_> =
-            keys.into_iter().filter_map(|key| self.tables.get_key_value(key)).collect();
+            keys.into_iter().filter_map(|key| self.tables().get_key_value(key)).collect();
         let objects = FullName::new("storage", "objects");
         let tables = unshared.iter().map(|&(key, table)| (key, &table.policies));
         let services = self.service_policies.iter();
@@ -157,7 +157,7 @@ impl DefinitionModel {
                 visit(DefinitionKind::PartitionKey, key, "", &partitioning.key);
             }
         }
-        for (key, domain) in &self.domains {
+        for (key, domain) in self.domains() {
             if let Some(source) = &domain.default {
                 visit(DefinitionKind::DomainDefault, key, "", source);
             }
@@ -166,8 +166,8 @@ impl DefinitionModel {
             }
         }
         let views =
-            self.views.list_differences(&other.views, |left, right| left.query == right.query);
-        for (key, view) in views.into_iter().filter_map(|key| self.views.get_key_value(key)) {
+            self.views().list_differences(other.views(), |left, right| left.query == right.query);
+        for (key, view) in views.into_iter().filter_map(|key| self.views().get_key_value(key)) {
             visit(DefinitionKind::View, key, "", &view.query);
         }
         let no_parent = FullName::default();
@@ -193,29 +193,40 @@ impl DefinitionModel {
                 policy.using.iter_mut().chain(&mut policy.check).collect()
             }
             DefinitionKind::Default | DefinitionKind::Generated => {
-                match &mut self.tables.get_mut(parent)?.require_column(name).ok()?.source {
+                match &mut self
+                    .objects
+                    .tables_mut()
+                    .get_mut(parent)?
+                    .require_column(name)
+                    .ok()?
+                    .source
+                {
                     ValueSource::Default(source) | ValueSource::Generated(source) => vec![source],
                     _ => Vec::new(),
                 }
             }
-            DefinitionKind::Check => edit_checks(&mut self.tables.get_mut(parent)?.checks, name),
+            DefinitionKind::Check => {
+                edit_checks(&mut self.objects.tables_mut().get_mut(parent)?.checks, name)
+            }
             DefinitionKind::Index => {
-                let indexes = &mut self.tables.get_mut(parent)?.indexes;
+                let indexes = &mut self.objects.tables_mut().get_mut(parent)?.indexes;
                 let index = indexes.iter_mut().find(|it| it.name == *name)?;
                 let expressions = index.keys.iter_mut().filter(|part| part.is_expression);
                 expressions.map(|part| &mut part.source).chain(&mut index.condition).collect()
             }
             DefinitionKind::PartitionKey => {
-                vec![&mut self.tables.get_mut(parent)?.partitioning.as_mut()?.key]
+                vec![&mut self.objects.tables_mut().get_mut(parent)?.partitioning.as_mut()?.key]
             }
-            DefinitionKind::DomainDefault => vec![self.domains.get_mut(parent)?.default.as_mut()?],
+            DefinitionKind::DomainDefault => {
+                vec![self.objects.domains_mut().get_mut(parent)?.default.as_mut()?]
+            }
             DefinitionKind::DomainCheck => {
-                edit_checks(&mut self.domains.get_mut(parent)?.checks, name)
+                edit_checks(&mut self.objects.domains_mut().get_mut(parent)?.checks, name)
             }
             DefinitionKind::Inert(kind) => {
                 self.edit_inert_sources(parent, &ObjectPart::new(*kind, name))
             }
-            DefinitionKind::View => vec![&mut self.views.get_mut(parent)?.query],
+            DefinitionKind::View => vec![&mut self.objects.views_mut().get_mut(parent)?.query],
             DefinitionKind::Function => {
                 self.functions.iter_mut().map(|it| &mut it.source).collect()
             }
@@ -264,7 +275,7 @@ impl DefinitionModel {
         if is_key(key, "storage", "objects") {
             return Some(&mut self.file_policies);
         }
-        let table = self.tables.get_mut(key);
+        let table = self.objects.tables_mut().get_mut(key);
         table.map(|table| &mut table.policies).or(self.service_policies.get_mut(key))
     }
 
@@ -275,16 +286,29 @@ impl DefinitionModel {
         match kind {
             DefinitionKind::Policy => self.find_policies(parent)?.retain(|it| it.name != *name),
             DefinitionKind::Default => {
-                self.tables.get_mut(parent)?.require_column(name).ok()?.source = ValueSource::Plain;
+                self.objects.tables_mut().get_mut(parent)?.require_column(name).ok()?.source =
+                    ValueSource::Plain;
             }
             DefinitionKind::Check => {
-                self.tables.get_mut(parent)?.checks.retain(|check| check.name != *name);
+                self.objects
+                    .tables_mut()
+                    .get_mut(parent)?
+                    .checks
+                    .retain(|check| check.name != *name);
             }
             DefinitionKind::Index => {
-                self.tables.get_mut(parent)?.indexes.retain(|index| index.name != *name);
+                self.objects
+                    .tables_mut()
+                    .get_mut(parent)?
+                    .indexes
+                    .retain(|index| index.name != *name);
             }
             DefinitionKind::DomainCheck => {
-                self.domains.get_mut(parent)?.checks.retain(|check| check.name != *name);
+                self.objects
+                    .domains_mut()
+                    .get_mut(parent)?
+                    .checks
+                    .retain(|check| check.name != *name);
             }
             DefinitionKind::Function => self.functions.retain(|it| it.source != *source),
             DefinitionKind::Trigger => {

@@ -78,7 +78,7 @@ impl DefinitionReader {
             let after = self.compile()?.clone();
             let table = after.catalog().table(&relation.schema, &relation.name);
             if table.is_some_and(|table| table.row_type.find(name).is_none()) {
-                if let Some(declared) = self.model.tables.get(relation) {
+                if let Some(declared) = self.model.tables().get(relation) {
                     check_storage(&self.model, declared)?;
                 }
                 after.check_against(&before)?;
@@ -87,8 +87,8 @@ impl DefinitionReader {
         self.restore_meaning(preserved, None, &format!("adding {}", added[0]))
     }
 
-    /// Renames an object and rewrites the stored SQL that refers to it. The callback `update` only
-    /// has to change the object's name in the model.
+    /// Renames an object and rewrites the stored SQL that refers to it. The callback `update` changes
+    /// the parts of the model that list the object by name.
     pub(crate) fn rename_object(
         &mut self,
         rename: &ObjectRename,
@@ -116,14 +116,9 @@ impl DefinitionReader {
             CatalogObject::Label { .. } => {}
             CatalogObject::Column { relation, name } => {
                 let parent = self.model.name_column_parent(relation);
-                self.model.identities.rename_part(
-                    &parent,
-                    PartKind::Column,
-                    name,
-                    rename.to.name(),
-                );
+                self.model.objects.rename_part(&parent, PartKind::Column, name, rename.to.name());
             }
-            from => self.model.identities.rename(&from.clone().into(), &rename.to.clone().into()),
+            from => self.model.objects.rename(&from.clone().into(), &rename.to.clone().into()),
         }
         self.is_stale = true;
         self.revalidated.extend(preserved.iter().map(|it| it.definition.parent.clone()));
@@ -144,7 +139,7 @@ impl DefinitionReader {
     /// Marks the tables that can depend on a renamed or retyped column other than through an
     /// expression. No table can store the row type of another.
     pub(crate) fn revalidate_column(&mut self, relation: &FullName, name: &str) {
-        let Some(table) = self.model.tables.get(relation) else {
+        let Some(table) = self.model.tables().get(relation) else {
             self.revalidates_all = true;
             return;
         };
@@ -303,7 +298,7 @@ impl DefinitionReader {
     fn record_rewording(&mut self, definition: &Definition, source: &str) {
         use DefinitionKind::{Check, Generated, Index};
         if matches!(definition.kind, Check | Generated | Index)
-            && let Some(table) = self.model.tables.get_mut(&definition.parent)
+            && let Some(table) = self.model.objects.tables_mut().get_mut(&definition.parent)
         {
             let from = definition.source.clone();
             table.column_edits.push(ColumnEdit::Reword { from, to: source.to_owned() });

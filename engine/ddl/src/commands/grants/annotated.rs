@@ -159,7 +159,7 @@ impl DefinitionReader {
         object: &ObjectName,
         kind: AnnotationKind,
     ) -> Option<BTreeSet<String>> {
-        let entries = self.model.identities.find_annotation(object, &ObjectPart::WHOLE, kind)?;
+        let entries = self.model.objects.find_annotation(object, &ObjectPart::WHOLE, kind)?;
         Some(entries.iter().cloned().collect())
     }
 

@@ -70,7 +70,8 @@ impl DefinitionReader {
         // Dumps also grant the tables of extensions to the internal roles that never run SQL.
         if change.roles.iter().all(|role| is_internal_role(role) && role != AUTH_SERVICE_ROLE) {
             let model = &self.model;
-            objects.retain(|key| model.tables.contains_key(key) || model.views.contains_key(key));
+            objects
+                .retain(|key| model.tables().contains_key(key) || model.views().contains_key(key));
         }
         let grants = change.list_table_grants();
         // Inert privileges do not count against the budget.
@@ -106,9 +107,9 @@ impl DefinitionReader {
             );
         };
         for key in objects {
-            if let Some(view) = self.model.views.get_mut(key) {
+            if let Some(view) = self.model.objects.views_mut().get_mut(key) {
                 edit(&mut view.grants);
-            } else if let Some(table) = self.model.tables.get_mut(key)
+            } else if let Some(table) = self.model.objects.tables_mut().get_mut(key)
                 && (key.schema == "public" || !is_reset)
             {
                 edit(&mut table.grants);
@@ -126,9 +127,9 @@ impl DefinitionReader {
         let replaces_mark = change.names(BACKEND_ROLE) && self.is_strict() && self.limits_public();
         let mut changed = 0;
         let named: Vec<_> =
-            self.model.sequences.keys().filter(|key| is_named(key)).cloned().collect();
+            self.model.sequences().keys().filter(|key| is_named(key)).cloned().collect();
         for key in &named {
-            let Some(sequence) = self.model.sequences.get_mut(key) else { continue };
+            let Some(sequence) = self.model.objects.sequences_mut().get_mut(key) else { continue };
             if replaces_mark {
                 sequence.grants.remove_closure_mark();
             }
@@ -152,7 +153,7 @@ impl DefinitionReader {
             self.warn_of_native_collections();
         }
         self.model
-            .tables
+            .tables()
             .keys()
             .filter(|key| schemas.contains(key.schema.as_str()))
             .cloned()

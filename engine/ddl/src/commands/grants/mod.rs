@@ -105,7 +105,7 @@ impl DefinitionReader {
                 self.change_table_privileges(relations, change)
             }
             GrantTarget::Sequence => {
-                let missing = objects.iter().find(|key| !self.model.sequences.contains_key(*key));
+                let missing = objects.iter().find(|key| !self.model.sequences().contains_key(key));
                 if let Some(key) = missing {
                     return Err(report_missing_relation(key));
                 }
@@ -121,7 +121,7 @@ impl DefinitionReader {
             _ if change.roles.is_empty() => Ok(()),
             _ => {
                 self.change_sequence_privileges(change, |key| objects.contains(key))?;
-                objects.retain(|key| !self.model.sequences.contains_key(key));
+                objects.retain(|key| !self.model.sequences().contains_key(key));
                 objects.retain(|key| self.model.find_parent(key).is_none());
                 self.change_table_privileges(objects, change)
             }

@@ -73,7 +73,7 @@ impl DefinitionReader {
         let covers_partition = |key: &FullName| match target {
             GrantTarget::Table => self.model.find_parent(key).is_some(),
             GrantTarget::AllTables => {
-                let mut tables = self.model.tables.values();
+                let mut tables = self.model.tables().values();
                 tables.any(|table| table.list_partitions().any(|it| it.schema == key.name))
             }
             _ => false,

@@ -7,7 +7,6 @@ use aerodb_engine::sql::StoredTrigger;
 use aerodb_sql::{CodeFacts, FullName, MATERIALIZED_SCHEMA, SqlCatalog, SqlResult};
 
 use super::{deny, report_not_owner};
-use crate::derivation::list_different_keys;
 use crate::model::extensions::QUEUE_EXTENSION;
 use crate::model::grants::{GrantObject, Privilege};
 use crate::model::names::is_app_schema;
@@ -107,7 +106,7 @@ impl LoginChange<'_> {
         self.authorize_functions()?;
         self.authorize_descriptions()?;
         // A collation has no owner. Its columns keep other roles from dropping it.
-        for key in list_different_keys(&before.collations, &after.collations) {
+        for key in before.collations().list_changed(after.collations()) {
             self.require_schema(&key.schema, "create")?;
         }
         for trigger in list_triggers(before).symmetric_difference(&list_triggers(after)) {
@@ -119,18 +118,19 @@ impl LoginChange<'_> {
             // The sequence of a column has the owner of its table, and needs none of its own.
             let mut is_independent = true;
             if let ObjectName::Relation(key) = &object {
-                if let Some(table) = after.tables.get(key) {
+                if let Some(table) = after.tables().get(key) {
                     self.authorize_table(key, table)?;
                 }
-                if let Some((table, _)) = after.sequences.get(key).and_then(|it| it.owner.as_ref())
+                if let Some((table, _)) =
+                    after.sequences().get(key).and_then(|it| it.owner.as_ref())
                 {
                     self.require_owned_relation(table)?;
                     is_independent = false;
                 }
             }
             if let ObjectName::Type(key) = &object {
-                let base = after.domains.get(key).map(|domain| &domain.base);
-                let fields = after.composite_types.get(key).into_iter().flatten();
+                let base = after.domains().get(key).map(|domain| &domain.base);
+                let fields = after.composite_types().get(key).into_iter().flatten();
                 let used = fields.map(|(_, field_type)| field_type).chain(base);
                 used.filter_map(|it| it.named()).try_for_each(|it| self.require_type(it))?;
             }
@@ -150,12 +150,12 @@ impl LoginChange<'_> {
     /// The schemas, relations and types that the statement has created, changed or dropped.
     fn list_changed_objects(&self) -> Vec<ObjectName> {
         let Self { before, after, .. } = *self;
-        let mut relations = before.tables.list_differences(&after.tables, PartialEq::eq);
-        relations.extend(before.views.list_differences(&after.views, PartialEq::eq));
-        relations.extend(before.sequences.list_differences(&after.sequences, PartialEq::eq));
-        let mut types = list_different_keys(&before.enums, &after.enums);
-        types.extend(list_different_keys(&before.domains, &after.domains));
-        types.extend(list_different_keys(&before.composite_types, &after.composite_types));
+        let mut relations = before.tables().list_changed(after.tables());
+        relations.extend(before.views().list_changed(after.views()));
+        relations.extend(before.sequences().list_changed(after.sequences()));
+        let mut types = before.enums().list_changed(after.enums());
+        types.extend(before.domains().list_changed(after.domains()));
+        types.extend(before.composite_types().list_changed(after.composite_types()));
         let schemas = before.schemas.symmetric_difference(&after.schemas);
         let mut objects: Vec<_> = schemas.cloned().map(ObjectName::Schema).collect();
         objects.extend(relations.into_iter().cloned().map(ObjectName::Relation));
@@ -213,8 +213,8 @@ impl LoginChange<'_> {
     /// is false for the hidden view and schema in which a materialized view stores its query.
     fn authorize_creation(&self, object: &ObjectName) -> SqlResult<bool> {
         let Self { before, after, .. } = *self;
-        let different = after.tables.list_differences(&before.tables, |_, _| true).into_iter();
-        let new_tables = different.filter(|key| !before.tables.contains_key(*key));
+        let different = after.tables().list_differences(before.tables(), |_, _| true).into_iter();
+        let new_tables = different.filter(|key| !before.tables().contains_key(key));
         let mut queries = new_tables.filter_map(|key| after.find_query_view(key));
         match object {
             ObjectName::Schema(name) if name == MATERIALIZED_SCHEMA && queries.next().is_some() => {
@@ -246,7 +246,7 @@ impl LoginChange<'_> {
     /// Checks the name of a new collection, and the references to other objects that the statement
     /// has added to `table`: foreign keys, sequences, column types and the schemas of partitions.
     fn authorize_table(&self, key: &FullName, table: &ModelTable) -> SqlResult<()> {
-        let former = self.before.tables.get(key).cloned().unwrap_or_default();
+        let former = self.before.tables().get(key).cloned().unwrap_or_default();
         // The HTTP API serves each table under the name of its collection, and the names without
         // the prefix of a schema are those of `public`.
         if table.collection != former.collection
@@ -338,9 +338,9 @@ impl LoginChange<'_> {
     /// the privileges on the database are stored as annotations too.
     fn authorize_descriptions(&self) -> SqlResult<()> {
         let blank = ObjectIdentity::default();
-        for object in self.after.identities.list_differences(&self.before.identities) {
-            let Some(current) = self.after.identities.get(object) else { continue };
-            let former = self.before.identities.get(object).unwrap_or(&blank);
+        for object in self.after.objects.list_differences(&self.before.objects) {
+            let Some(current) = self.after.objects.get(object) else { continue };
+            let former = self.before.objects.get(object).unwrap_or(&blank);
             if has_descriptions_of(current, former) && has_descriptions_of(former, current) {
                 continue;
             }
@@ -361,7 +361,7 @@ impl LoginChange<'_> {
         // The privileges on the database are an annotation of the schema `public`. The role must
         // not change them, even if it owns that schema.
         let [former, current] = [self.before, self.after].map(|model| {
-            model.identities.find_annotation(
+            model.objects.find_annotation(
                 &ObjectName::of_database(),
                 &ObjectPart::WHOLE,
                 AnnotationKind::DatabasePrivileges,
@@ -379,17 +379,10 @@ impl LoginChange<'_> {
         // the changes that the role may make.
         let mut allowed = DefinitionModel {
             schemas: after.schemas.clone(),
-            collations: after.collations.clone(),
-            enums: after.enums.clone(),
-            domains: after.domains.clone(),
-            composite_types: after.composite_types.clone(),
-            sequences: after.sequences.clone(),
-            tables: after.tables.clone(),
-            views: after.views.clone(),
             functions: after.functions.clone(),
             triggers: after.triggers.clone(),
             service_triggers: after.service_triggers.clone(),
-            identities: after.identities.clone(),
+            objects: after.objects.clone(),
             ..before.clone()
         };
         let trusted =

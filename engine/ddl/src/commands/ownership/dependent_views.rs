@@ -28,8 +28,8 @@ impl DependentViews {
     ) -> SqlResult<DefinitionModel> {
         let mut reader = DefinitionReader::new(before.clone());
         for key in &self.rewritten {
-            if let Some(view) = reader.model.views.get_mut(key)
-                && let Some(rewritten) = after.views.get(key)
+            if let Some(view) = reader.model.objects.views_mut().get_mut(key)
+                && let Some(rewritten) = after.views().get(key)
             {
                 view.query.clone_from(&rewritten.query);
             }

@@ -171,7 +171,7 @@ impl DefinitionReader {
     /// objects.
     fn claim_changes(&mut self, login: &str, before: &DefinitionModel) -> SqlResult<()> {
         self.collect_routines();
-        self.spend(self.model.tables.len() / TABLES_PER_UNIT + self.model.functions.len())?;
+        self.spend(self.model.tables().len() / TABLES_PER_UNIT + self.model.functions.len())?;
         let compiled = self.compile()?.clone();
         let before = &self.dependent_views.apply(before, &self.model)?;
         let grantees = before.list_grantees(login);

@@ -76,7 +76,7 @@ impl DefinitionReader {
         let cascades = cursor.read_cascade();
         self.collect_routines();
         let model = &mut self.model;
-        for table in model.tables.values_mut() {
+        for table in model.objects.tables_mut().values_mut() {
             if table.policies.iter().flat_map(|it| &it.roles).any(|role| roles.contains(role)) {
                 remove_policy_roles(&mut table.policies, &roles);
             }
@@ -107,7 +107,7 @@ impl DefinitionReader {
         let mut schemas = Vec::new();
         for object in self.list_owned_objects(roles) {
             match object {
-                ObjectName::Relation(key) if self.model.sequences.contains_key(&key) => {
+                ObjectName::Relation(key) if self.model.sequences().contains_key(&key) => {
                     sequences.push(key)
                 }
                 ObjectName::Relation(key) => objects.push(CatalogObject::Relation(key)),

@@ -42,9 +42,9 @@ pub(super) fn require_select(
     if grantees.contains(aerodb_sql::READ_ALL_ROLE) && model.is_open_to_readers(&table) {
         return Ok(());
     }
-    let grants = if let Some(table) = model.tables.get(&table) {
+    let grants = if let Some(table) = model.tables().get(&table) {
         table.grants.clone()
-    } else if let Some(view) = model.views.get(key) {
+    } else if let Some(view) = model.views().get(key) {
         view.grants.clone()
     } else if model.has_relation(key) || !is_app_schema(&key.schema) {
         GrantSet::EMPTY

@@ -51,9 +51,9 @@ impl DefinitionReader {
         // statement has no effect on them.
         let is_independent = match object {
             ObjectName::Relation(key) => {
-                model.tables.contains_key(key)
-                    || model.views.contains_key(key)
-                    || model.sequences.get(key).is_some_and(|it| it.owner.is_none())
+                model.tables().contains_key(key)
+                    || model.views().contains_key(key)
+                    || model.sequences().get(key).is_some_and(|it| it.owner.is_none())
             }
             _ => model.has_object(object, None),
         };
@@ -93,15 +93,15 @@ impl DefinitionReader {
         let ObjectName::Relation(key) = object else { return };
         self.collect_routines();
         let model = &mut self.model;
-        if let Some(table) = model.tables.get_mut(key) {
+        if let Some(table) = model.objects.tables_mut().get_mut(key) {
             transfer(&mut table.grants, GrantObject::Itself, &ROW_OPERATIONS);
         }
-        if let Some(view) = model.views.get_mut(key) {
+        if let Some(view) = model.objects.views_mut().get_mut(key) {
             transfer(&mut view.grants, GrantObject::Itself, &ROW_OPERATIONS);
         }
         for related in model.list_table_objects(key) {
             if let ObjectName::Relation(name) = &related
-                && let Some(sequence) = model.sequences.get_mut(name)
+                && let Some(sequence) = model.objects.sequences_mut().get_mut(name)
             {
                 transfer(&mut sequence.grants, GrantObject::Itself, &SEQUENCE_PRIVILEGES);
             }

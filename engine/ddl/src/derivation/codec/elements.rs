@@ -4,7 +4,7 @@
 use aerodb_proto::{
     SqlCheckDeclaration, SqlName, SqlPolicyDeclaration, SqlSequenceDeclaration, SqlTypeName,
 };
-use aerodb_sql::base::{SharedMap, sqlstate};
+use aerodb_sql::base::sqlstate;
 use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::access::{decode_grants, encode_relation_access};
@@ -104,8 +104,8 @@ pub(super) fn encode_sequences(
 pub(super) fn decode_sequences(
     records: &[SqlSequenceDeclaration],
     table: Option<&FullName>,
-) -> SqlResult<SharedMap<FullName, ModelSequence>> {
-    let mut sequences = SharedMap::default();
+) -> SqlResult<Vec<(FullName, ModelSequence)>> {
+    let mut sequences = Vec::new();
     for record in records {
         let SqlSequenceDeclaration {
             name,
@@ -126,7 +126,7 @@ pub(super) fn decode_sequences(
             owner: table.map(|table| (table.clone(), owner_column.clone())),
             grants: decode_grants(&record.read_access().grants)?,
         };
-        sequences.insert(decode_name(name.as_ref())?, sequence);
+        sequences.push((decode_name(name.as_ref())?, sequence));
     }
     Ok(sequences)
 }

@@ -8,8 +8,7 @@ use aerodb_sql::{FullName, SqlResult};
 
 use super::elements::{decode_name, encode_name, report_invalid};
 use crate::model::{
-    AnnotationKind, CatalogIdentities, ObjectIdentity, ObjectName, ObjectPart, PartIdentity,
-    PartKind,
+    AnnotationKind, ModelObjects, ObjectIdentity, ObjectName, ObjectPart, PartIdentity, PartKind,
 };
 
 /// Encodes the identities of the `existing` parts of an object, such as its columns.
@@ -65,6 +64,7 @@ pub(crate) fn encode_identity(
         }
         ObjectName::Relation(key) => (SqlObjectKind::Relation, key, Vec::new()),
         ObjectName::Type(key) => (SqlObjectKind::Type, key, Vec::new()),
+        ObjectName::Collation(_) => return Err(report_invalid("kind")),
         ObjectName::Function { key, inputs } => (SqlObjectKind::Function, key, inputs),
     };
     Ok(SqlObjectIdentity {
@@ -77,7 +77,7 @@ pub(crate) fn encode_identity(
 }
 
 pub(crate) fn decode_identities(
-    identities: &mut CatalogIdentities,
+    identities: &mut ModelObjects,
     records: &[SqlObjectIdentity],
 ) -> SqlResult<()> {
     for record in records {

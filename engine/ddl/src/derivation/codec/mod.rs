@@ -11,7 +11,7 @@ mod tables;
 mod translations;
 
 pub(crate) use access::decode_roles;
-pub(crate) use elements::{decode_name, encode_policy};
+pub(crate) use elements::encode_policy;
 pub(crate) use identities::{decode_identities, decode_object, encode_identity};
 pub(crate) use shared::{decode_shared, encode_shared};
 pub(crate) use tables::{decode_index, decode_table, encode_partitioning, encode_table};

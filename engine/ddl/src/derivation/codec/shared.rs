@@ -19,7 +19,7 @@ use super::elements::{
 use crate::model::collations::NamedCollation;
 use crate::model::publications::RealtimePublication;
 use crate::model::table_parts::PolicyStatement;
-use crate::model::{CatalogIdentities, ColumnType, DefinitionModel, ModelDomain, NameIndex};
+use crate::model::{ColumnType, DefinitionModel, ModelDomain, ModelObjects, NameIndex};
 
 pub(crate) fn encode_shared(model: &DefinitionModel) -> SqlSharedDeclaration {
     let DefinitionModel {
@@ -27,8 +27,6 @@ pub(crate) fn encode_shared(model: &DefinitionModel) -> SqlSharedDeclaration {
         extensions,
         lenient_helpers,
         publication,
-        domains,
-        composite_types,
         file_policies,
         service_policies,
         roles,
@@ -39,19 +37,14 @@ pub(crate) fn encode_shared(model: &DefinitionModel) -> SqlSharedDeclaration {
         database_settings: _,
         statement_timeouts_ms: _,
         parameter_defaults: _,
-        collations: _,
-        enums: _,
-        views: _,
         functions: _,
         service_triggers: _,
         event_triggers: _,
-        // Those without an owner are listed below.
-        sequences: _,
+        // The domains, the composite types and the sequences without an owner are listed below.
+        objects: _,
         // These have their own records.
-        tables: _,
         native_collections: _,
         triggers: _,
-        identities: _,
         index: _,
     } = model;
     let service_policies = service_policies.iter().filter(|(_, policies)| !policies.is_empty());
@@ -64,8 +57,9 @@ pub(crate) fn encode_shared(model: &DefinitionModel) -> SqlSharedDeclaration {
         extensions: extensions.iter().cloned().collect(),
         lenient_helpers: lenient_helpers.iter().cloned().collect(),
         publication: Some(encode_publication(publication)),
-        domains: domains.iter().map(|(key, domain)| encode_domain(key, domain)).collect(),
-        composite_types: composite_types
+        domains: model.domains().iter().map(|(key, domain)| encode_domain(key, domain)).collect(),
+        composite_types: model
+            .composite_types()
             .iter()
             .map(|(key, it)| encode_composite(key, it))
             .collect(),
@@ -77,10 +71,11 @@ pub(crate) fn encode_shared(model: &DefinitionModel) -> SqlSharedDeclaration {
     }
 }
 
-/// A model without collections, routines and identities.
+/// A model without collections, routines and identities, apart from those among `objects`.
 pub(crate) fn decode_shared(
     definitions: &SqlDefinitions,
     record: &SqlSharedDeclaration,
+    mut objects: ModelObjects,
 ) -> SqlResult<DefinitionModel> {
     let SqlSharedDeclaration {
         schemas,
@@ -98,8 +93,18 @@ pub(crate) fn decode_shared(
     let access = record.read_access();
     let enums =
         definitions.enums.iter().cloned().map(|it| (FullName::new(it.schema, it.name), it.labels));
-    let collations = definitions.collations.iter().map(NamedCollation::decode);
-    let collations = collations.map(|decoded| decoded.map(|it| (it.key.clone(), it)));
+    objects.enums_mut().extend(enums);
+    for collation in &definitions.collations {
+        let collation = NamedCollation::decode(collation)?;
+        objects.collations_mut().insert(collation.key.clone(), collation);
+    }
+    for domain in domains {
+        objects.domains_mut().extend([decode_domain(domain)?]);
+    }
+    for composite in composite_types {
+        objects.composite_types_mut().extend([decode_composite(composite)?]);
+    }
+    objects.sequences_mut().extend(decode_sequences(sequences, None)?);
     Ok(DefinitionModel {
         schemas: schemas.iter().cloned().collect(),
         extensions: extensions.iter().cloned().collect(),
@@ -107,9 +112,6 @@ pub(crate) fn decode_shared(
         grants: decode_grants(&access.grants)?,
         lenient_helpers: lenient_helpers.iter().cloned().collect(),
         publication: decode_publication(publication.clone().unwrap_or_default())?,
-        domains: domains.iter().map(decode_domain).collect::<SqlResult<_>>()?,
-        composite_types: composite_types.iter().map(decode_composite).collect::<SqlResult<_>>()?,
-        sequences: decode_sequences(sequences, None)?,
         file_policies: file_policies.iter().map(decode_policy).collect(),
         service_policies: service_policies.iter().map(decode_policies).collect::<SqlResult<_>>()?,
         exposed_schemas: definitions.exposed_schemas.iter().cloned().collect(),
@@ -117,16 +119,12 @@ pub(crate) fn decode_shared(
         database_settings: definitions.database_settings.iter().cloned().collect(),
         statement_timeouts_ms: definitions.statement_timeouts_ms.clone(),
         parameter_defaults: definitions.parameter_defaults.clone(),
-        collations: collations.collect::<SqlResult<_>>()?,
-        enums: enums.collect(),
-        views: SharedMap::default(),
         functions: Vec::new().into(),
         service_triggers: Vec::new(),
         event_triggers: Vec::new(),
-        tables: SharedMap::default(),
         native_collections: BTreeMap::new(),
         triggers: SharedMap::default(),
-        identities: CatalogIdentities::default(),
+        objects,
         index: NameIndex::default(),
     })
 }

@@ -103,7 +103,7 @@ pub(crate) fn decode_table(
         column_grants: _,
         service_revocations: _,
     } = record;
-    model.sequences.extend(decode_sequences(sequences, Some(&key))?);
+    model.objects.sequences_mut().extend(decode_sequences(sequences, Some(&key))?);
     let inexact = columns.iter().filter(|column| column.is_inexact);
     let table = ModelTable::from(TableDeclaration {
         collection: collection.clone(),
@@ -129,7 +129,7 @@ pub(crate) fn decode_table(
         column_edits: Vec::new(),
         rewritten_columns: BTreeSet::new(),
     });
-    model.tables.insert(key, table);
+    model.objects.tables_mut().insert(key, table);
     Ok(())
 }
 

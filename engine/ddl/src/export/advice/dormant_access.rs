@@ -32,7 +32,7 @@ impl SchemaAdvisor<'_> {
         for holder in model.roles.names() {
             let Some(role) = holder.strip_prefix(DORMANT_ROLE_PREFIX) else { continue };
             let mut tables = Vec::new();
-            for (key, table) in &model.tables {
+            for (key, table) in model.tables() {
                 if table.grants.list_roles().any(|grantee| grantee == holder) {
                     tables.push(quote_key(key));
                 }

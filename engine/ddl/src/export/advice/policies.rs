@@ -14,7 +14,7 @@ impl SchemaAdvisor<'_> {
     /// The tables whose policies recurse.
     pub fn list_recursive_policies(&self) -> Vec<SchemaFinding> {
         let mut findings = Vec::new();
-        for key in self.model.tables.keys() {
+        for key in self.model.tables().keys() {
             let collection = self.model.name_collection(key);
             // A cycle of subqueries alone was already detected when the policies were stored.
             let record = self.stored.collections.get(&collection).and_then(|it| it.table.as_ref());
@@ -51,7 +51,7 @@ impl SchemaAdvisor<'_> {
         let mut reached = BTreeSet::new();
         let mut pending = vec![start.clone()];
         while let Some(table) = pending.pop() {
-            if !self.model.tables.get(&table).is_some_and(|it| it.has_row_security) {
+            if !self.model.tables().get(&table).is_some_and(|it| it.has_row_security) {
                 continue;
             }
             let conditions = self.usage.list_read_conditions(&table, role);
@@ -74,7 +74,7 @@ impl SchemaAdvisor<'_> {
         let mut collection_by_object = BTreeMap::new();
         for condition in &self.usage.conditions {
             if condition.facts.has_unordered_limit {
-                let is_table = self.model.tables.contains_key(&condition.table);
+                let is_table = self.model.tables().contains_key(&condition.table);
                 let collection = is_table.then(|| self.model.name_collection(&condition.table));
                 collection_by_object.insert(condition.describe(), collection);
             }

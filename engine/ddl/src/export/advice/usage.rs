@@ -67,7 +67,7 @@ impl<'s> SchemaUsage<'s> {
     ) -> Self {
         let objects = FullName::new("storage", "objects");
         // Policies count even while row-level security is off, because another fix enables it.
-        let tables = model.tables.iter().map(|(key, table)| (key, &table.policies));
+        let tables = model.tables().iter().map(|(key, table)| (key, &table.policies));
         let tables =
             tables.chain(&model.service_policies).chain([(&objects, &model.file_policies)]);
         let mut conditions = Vec::new();

@@ -111,7 +111,7 @@ impl SchemaAdvisor<'_> {
     /// Whether `scan`, which is part of `view`, can return a row that policies hide from `role`.
     fn is_protected(&self, scan: &ScanFacts, view: &PlanFacts, role: &str) -> bool {
         let key = build_key(&scan.table);
-        let has_row_security = match self.model.tables.get(&key) {
+        let has_row_security = match self.model.tables().get(&key) {
             Some(table) => table.has_row_security,
             // Of the tables that SQL did not create, only built-in ones such as `auth.users` count.
             None => self.find_kind(&key) != Some(TableKind::Collection),

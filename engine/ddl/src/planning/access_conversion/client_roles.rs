@@ -33,7 +33,7 @@ impl DefinitionModel {
 
 impl AccessConversion<'_> {
     pub(super) fn convert_client_roles(&mut self, user_roles: &BTreeSet<String>) {
-        let policies = self.model.tables.values().flat_map(|table| &table.policies);
+        let policies = self.model.tables().values().flat_map(|table| &table.policies);
         let named = list_user_roles(policies.chain(&self.model.file_policies));
         let mut roles = user_roles.clone();
         roles.extend(self.model.roles.list_assumable().map(str::to_owned));
@@ -85,19 +85,19 @@ impl AccessConversion<'_> {
         add_grants(&mut model.grants, copied);
         extend_restrictions(&mut model.file_policies, role);
 
-        for (key, table) in model.tables.iter_mut() {
-            let in_force = cluster.map(|it| it.tables.get(key).map(|it| &it.grants));
+        for (key, table) in model.objects.tables_mut().into_iter() {
+            let in_force = cluster.map(|it| it.tables().get(key).map(|it| &it.grants));
             let copied = list_copies(&table.grants, role, in_force);
             add_grants(&mut table.grants, copied);
             extend_restrictions(&mut table.policies, role);
         }
-        for (key, view) in model.views.iter_mut() {
-            let in_force = cluster.map(|it| it.views.get(key).map(|it| &it.grants));
+        for (key, view) in model.objects.views_mut().into_iter() {
+            let in_force = cluster.map(|it| it.views().get(key).map(|it| &it.grants));
             let copied = list_copies(&view.grants, role, in_force);
             add_grants(&mut view.grants, copied);
         }
-        for (key, sequence) in model.sequences.iter_mut() {
-            let in_force = cluster.map(|it| it.sequences.get(key).map(|it| &it.grants));
+        for (key, sequence) in model.objects.sequences_mut().into_iter() {
+            let in_force = cluster.map(|it| it.sequences().get(key).map(|it| &it.grants));
             let copied = list_copies(&sequence.grants, role, in_force);
             add_grants(&mut sequence.grants, copied);
         }
@@ -118,9 +118,9 @@ impl AccessConversion<'_> {
     /// Moves the table privileges that `role` could not use to a role without members.
     fn set_dormant_grants_aside(&mut self, role: &str) {
         let holder = format!("{DORMANT_ROLE_PREFIX}{role}");
-        let keys: Vec<_> = self.model.tables.keys().cloned().collect();
+        let keys: Vec<_> = self.model.tables().keys().cloned().collect();
         for key in keys {
-            let table = &self.model.tables[&key];
+            let table = self.model.tables().expect(&key);
             let is_dormant = |grant: &&Grant| {
                 let is_held = |grants: &GrantSet, role: &str| {
                     let objects = [GrantObject::Itself, grant.object.clone()];
@@ -137,12 +137,12 @@ impl AccessConversion<'_> {
                 grant.role == role
                     && !is_usable
                     && self.cluster.is_none_or(|cluster| {
-                        cluster.tables.get(&key).is_some_and(|it| is_held(&it.grants, &holder))
+                        cluster.tables().get(&key).is_some_and(|it| is_held(&it.grants, &holder))
                     })
             };
             let dormant: Vec<_> = table.grants.iter().filter(is_dormant).cloned().collect();
             if !dormant.is_empty()
-                && let Some(table) = self.model.tables.get_mut(&key)
+                && let Some(table) = self.model.objects.tables_mut().get_mut(&key)
             {
                 table.grants.remove_if(|grant| dormant.contains(grant));
                 let moved = dormant.into_iter().map(|it| Grant { role: holder.clone(), ..it });

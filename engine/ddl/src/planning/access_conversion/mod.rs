@@ -71,14 +71,14 @@ pub(super) fn convert_files(reader: &mut DefinitionReader, old: &StoredState<'_>
         return Ok(());
     }
     // The conversion would also open the tables that were made for the current rules.
-    if !old.model.tables.is_empty() {
+    if !old.model.tables().is_empty() {
         let what = "pushing files that were pulled with aerodb.postgres_rules off to a cluster \
                     that has other tables";
         let alternative = "Push them to a cluster without tables, and pull them from there.";
         return Err(refuse(what, alternative));
     }
     // The users can be imported later, so assume that they have the roles that policies name.
-    let policies = model.tables.values().flat_map(|table| &table.policies);
+    let policies = model.tables().values().flat_map(|table| &table.policies);
     let mut user_roles = list_user_roles(policies.chain(&model.file_policies));
     user_roles.extend(old.stored.user_roles.iter().cloned());
     convert_stored(model, &user_roles);
@@ -107,16 +107,16 @@ impl AccessConversion<'_> {
     /// Realtime served every operation on every table, with the whole old row.
     fn publish_tables(&mut self) {
         let is_complete = |model: &DefinitionModel, key: &FullName| {
-            model.tables.get(key).is_some_and(|it| it.is_published && it.has_full_identity)
+            model.tables().get(key).is_some_and(|it| it.is_published && it.has_full_identity)
         };
-        let mut keys: Vec<_> = self.model.tables.keys().cloned().collect();
+        let mut keys: Vec<_> = self.model.tables().keys().cloned().collect();
         keys.retain(|key| {
             self.model.is_exposed(&key.schema)
                 && !is_complete(self.model, key)
                 && self.cluster.is_none_or(|cluster| is_complete(cluster, key))
         });
         for key in keys {
-            if let Some(table) = self.model.tables.get_mut(&key) {
+            if let Some(table) = self.model.objects.tables_mut().get_mut(&key) {
                 table.is_published = true;
                 table.has_full_identity = true;
             }
@@ -146,7 +146,7 @@ impl AccessConversion<'_> {
         for owner in owners.filter(|owner| !model.is_confined(owner)) {
             implied.grant(GrantObject::Itself, SEQUENCE_PRIVILEGES.map(|it| (owner, it)));
         }
-        let open = model.sequences.iter().filter(|(key, sequence)| {
+        let open = model.sequences().iter().filter(|(key, sequence)| {
             sequence.grants.list_roles().all(|role| role != BACKEND_ROLE)
                 && model.find_relation_owner(key).is_none()
         });
@@ -154,12 +154,12 @@ impl AccessConversion<'_> {
         for key in open {
             let entries = implied.list(GrantObject::Itself).filter(|&(role, privilege)| {
                 self.cluster.is_none_or(|cluster| {
-                    let sequence = cluster.sequences.get(&key);
+                    let sequence = cluster.sequences().get(&key);
                     sequence.is_some_and(|it| it.grants.has(GrantObject::Itself, role, privilege))
                 })
             });
             let entries: Vec<_> = entries.collect();
-            if let Some(sequence) = self.model.sequences.get_mut(&key) {
+            if let Some(sequence) = self.model.objects.sequences_mut().get_mut(&key) {
                 sequence.grants.grant(GrantObject::Itself, entries);
             }
         }

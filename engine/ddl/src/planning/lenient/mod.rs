@@ -146,7 +146,7 @@ impl LenientReader {
     pub(crate) fn identify(&self, text: &str) -> StatementSubject {
         let mut subject = StatementSubject::read(text);
         let is_view = || {
-            self.reader.model.views.contains_key(&subject.key)
+            self.reader.model.views().contains_key(&subject.key)
                 || self.list_current(ObjectKind::View).any(|it| it.subject.key == subject.key)
         };
         if subject.kind == ObjectKind::Table
@@ -166,7 +166,7 @@ impl LenientReader {
     /// The index of the statement that defined an object.
     pub(crate) fn find_origin(&self, subject: &StatementSubject) -> usize {
         let key = (subject.kind.find_family(), subject.key.clone(), subject.name.clone());
-        let of_table = || self.reader.model.tables.get(&subject.key)?.origin;
+        let of_table = || self.reader.model.tables().get(&subject.key)?.origin;
         self.origins.get(&key).copied().or_else(of_table).unwrap_or(self.origin)
     }
 
@@ -283,7 +283,7 @@ impl LenientReader {
                 }
                 _ => continue,
             }
-            let Some(table) = self.reader.model.tables.get(&subject.key) else { continue };
+            let Some(table) = self.reader.model.tables().get(&subject.key) else { continue };
             let checks = table.checks.iter().map(|it| &it.name);
             let keys = table.foreign_keys.iter().map(|it| &it.name);
             let indexes = table.indexes.iter().map(|it| &it.name);
@@ -401,14 +401,14 @@ impl LenientReader {
         if !is_app_schema(&key.schema) {
             return Some(self.reader.model.service_policies.entry(key.clone()).or_default());
         }
-        Some(&mut self.reader.model.tables.get_mut(key)?.policies)
+        Some(&mut self.reader.model.objects.tables_mut().get_mut(key)?.policies)
     }
 
     /// The policies that are in force, with their tables.
     pub(crate) fn list_policies(&self) -> Vec<(FullName, PolicyStatement)> {
         let model = &self.reader.model;
         let objects = FullName::new("storage", "objects");
-        let tables = model.tables.iter().map(|(key, table)| (key, &table.policies));
+        let tables = model.tables().iter().map(|(key, table)| (key, &table.policies));
         let mut all = Vec::new();
         for (key, policies) in
             tables.chain(&model.service_policies).chain([(&objects, &model.file_policies)])

@@ -76,7 +76,7 @@ impl LenientReader {
             return self.salvage_table(cursor, error).is_ok();
         }
         let found =
-            split_alteration(text).filter(|it| self.reader.model.tables.contains_key(&it.0));
+            split_alteration(text).filter(|it| self.reader.model.tables().contains_key(&it.0));
         let Some((key, actions)) = found else { return false };
         for action in actions {
             self.salvage_action(&key, &text[action.clone()], (text, action.start));
@@ -113,7 +113,7 @@ impl LenientReader {
         let mut copies = Vec::new();
         let parents = cursor.eat("inherits").then(|| cursor.read_group(StatementCursor::read_key));
         let parents = parents.transpose()?.unwrap_or_default();
-        for parent in parents.iter().filter(|it| self.reader.model.tables.contains_key(*it)) {
+        for parent in parents.iter().filter(|it| self.reader.model.tables().contains_key(it)) {
             copies.push(format!(
                 "like {} including defaults including constraints",
                 quote_key(parent)
@@ -146,7 +146,7 @@ impl LenientReader {
         items.sort_by_key(|item| item.0.kind != ObjectKind::Column);
         for (subject, action, offset) in items {
             // A child table can repeat what it inherits.
-            let is_inherited = self.reader.model.tables.get(key).is_some_and(|table| {
+            let is_inherited = self.reader.model.tables().get(key).is_some_and(|table| {
                 if subject.kind == ObjectKind::Column {
                     table.find_column(&subject.name).is_some()
                 } else {

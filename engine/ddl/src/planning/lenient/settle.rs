@@ -113,7 +113,7 @@ impl LenientReader {
             let mut reader = self.copy_settled();
             // The planner reports an error with the `origin` of its table, which is normally a
             // statement's index. Using the table's position instead identifies the table.
-            for (at, table) in reader.model.tables.values_mut().enumerate() {
+            for (at, table) in reader.model.objects.tables_mut().values_mut().enumerate() {
                 table.origin = table.origin.map(|_| at);
                 table.indexes.iter_mut().for_each(|it| it.origin = it.origin.map(|_| at));
             }
@@ -121,7 +121,7 @@ impl LenientReader {
                 Ok(plan) => return Ok(plan),
                 Err(failure) => failure,
             };
-            let key = failure.statement.and_then(|at| self.reader.model.tables.keys().nth(at));
+            let key = failure.statement.and_then(|at| self.reader.model.tables().keys().nth(at));
             let Some(key) = key.cloned() else { return Err(failure) };
             self.remove_row_constraints(&key, &failure.error);
             if self.skipped.len() == skipped_before {
@@ -135,7 +135,8 @@ impl LenientReader {
     fn copy_settled(&self) -> DefinitionReader {
         let mut reader = self.reader.clone();
         let model = &mut reader.model;
-        let policies = model.tables.values_mut().flat_map(|table| &mut table.policies);
+        let policies =
+            model.objects.tables_mut().values_mut().flat_map(|table| &mut table.policies);
         for policy in policies.chain(&mut model.file_policies) {
             policy.unknown = None;
             policy.place.clear();
@@ -166,9 +167,9 @@ impl LenientReader {
         if compiled.problems().is_empty() {
             return;
         }
-        for (key, view) in self.reader.model.views.clone() {
+        for (key, view) in self.reader.model.views().to_vec() {
             let Some(error) = compiled.find_view_problem(&key.schema, &key.name) else { continue };
-            self.reader.model.views.remove(&key);
+            self.reader.model.objects.views_mut().remove(&key);
             self.skip(
                 StatementSubject::new(ObjectKind::View, &key, ""),
                 &view.query,
@@ -197,7 +198,7 @@ impl LenientReader {
     fn remove_invalid_parts(&mut self, compiled: &SqlSchema) {
         let state = (&self.reader.model, compiled);
         let mut reduced = Vec::new();
-        for (key, table) in &self.reader.model.tables {
+        for (key, table) in self.reader.model.tables() {
             let is_affected = self.reader.revalidates_all
                 || table.origin.is_some()
                 || self.reader.revalidated.contains(key);
@@ -213,7 +214,7 @@ impl LenientReader {
                     continue;
                 }
             };
-            self.reader.model.tables.insert(key.clone(), table);
+            self.reader.model.objects.tables_mut().insert(key.clone(), table);
             for (kind, name, text, error) in refused {
                 self.skip(StatementSubject::new(kind, &key, &name), &text, error);
             }
@@ -236,7 +237,7 @@ impl LenientReader {
             for (key, policy) in refused {
                 self.skip_policy(&key, &policy, error.clone());
             }
-            let mut tables = self.reader.model.tables.iter_mut();
+            let mut tables = self.reader.model.objects.tables_mut().into_iter();
             let Some((key, table)) = tables.find(|(key, _)| is_it(key)) else { continue };
             let indexes = table
                 .indexes
@@ -257,14 +258,14 @@ impl LenientReader {
     /// Removes the constraints of a table that generated triggers would enforce.
     fn remove_row_constraints(&mut self, key: &FullName, error: &SqlError) {
         let model = &self.reader.model;
-        let Some(mut table) = model.tables.get(key).cloned() else { return };
+        let Some(mut table) = model.tables().get(key).cloned() else { return };
         let (removed, kept): (Vec<_>, Vec<_>) = table
             .indexes
             .iter()
             .cloned()
             .partition(|it| it.restricts_rows() && lacks_native_form(model, &table, it));
         table.indexes = kept;
-        self.reader.model.tables.insert(key.clone(), table);
+        self.reader.model.objects.tables_mut().insert(key.clone(), table);
         for index in removed {
             let subject = StatementSubject::new(ObjectKind::Constraint, key, &index.name);
             self.skip(subject, "", error.clone());
@@ -276,7 +277,7 @@ impl LenientReader {
         self.reader.collect_routines();
         let model = &mut self.reader.model;
         let collection = model.name_collection(key);
-        let table = model.tables.remove(key);
+        let table = model.objects.tables_mut().remove(key);
         let has_integer_ids = table.is_some_and(|it| model.find_integer_id(&it).is_some());
         model.triggers.remove(&collection);
         self.reader.drop_owned_sequences(key, None);

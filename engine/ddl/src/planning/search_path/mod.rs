@@ -97,10 +97,10 @@ impl NameQualifier<'_> {
             }
             NameClass::Type => {
                 model.has_type(key)
-                    || model.tables.contains_key(key)
-                    || model.views.contains_key(key)
+                    || model.tables().contains_key(key)
+                    || model.views().contains_key(key)
             }
-            NameClass::Collation => model.collations.contains_key(key),
+            NameClass::Collation => model.collations().contains_key(key),
             NameClass::Function => self
                 .catalog
                 .functions()

@@ -113,7 +113,7 @@ pub fn plan_upgrade(stored: &StoredCatalog) -> SqlResult<CatalogUpgrade> {
 
 fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
     let model = &old.model;
-    let encoder = RecordEncoder::new(model, old.compiled.catalog(), model.tables.keys());
+    let encoder = RecordEncoder::new(model, old.compiled.catalog(), model.tables().keys());
     let mut definitions = SqlDefinitions::clone(&old.stored.definitions);
     let mut tables = Vec::new();
     let mut rebound = list_rebound(old);
@@ -132,7 +132,7 @@ fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
             record.domain_columns.clone_from(&current.domain_columns);
         }
         let mut new = NewTranslation::new(&derived.translation, model.list_policies_on(key));
-        new.row_checks = row_checks::list_row_checks(model, &model.tables[key]);
+        new.row_checks = row_checks::list_row_checks(model, model.tables().expect(key));
         match &record.translation {
             Some(recorded) => keep_constraints(&mut new.plan, decode_translation(name, recorded)),
             // This is the upgrade to level 10, the only one that changes how calls resolve.

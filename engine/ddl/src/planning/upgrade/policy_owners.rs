@@ -43,7 +43,7 @@ pub fn infer_policy_owners(
     live: &[Policy],
 ) -> SqlResult<InferredOwners> {
     let model = run_guarded(|| load_stored(stored)).map_err(|failure| failure.error)?;
-    let table = model.tables.iter().find(|(key, _)| model.name_collection(key) == collection);
+    let table = model.tables().iter().find(|(key, _)| model.name_collection(key) == collection);
     let declared = match table {
         Some((_, table)) => &table.policies,
         None if collection == OBJECTS => &model.file_policies,

@@ -84,11 +84,11 @@ pub fn plan_key_conversion(
 
 fn convert_keys(old: &CatalogDerivation, collection: &str, recorded: &[Index]) -> KeyConversion {
     let Some((key, before)) = old.find_table(collection) else { return KeyConversion::Unnecessary };
-    if !has_outdated_keys(&old.model, &old.model.tables[key]) {
+    if !has_outdated_keys(&old.model, old.model.tables().expect(key)) {
         return KeyConversion::Unnecessary;
     }
     let mut model = old.model.clone();
-    if let Some(table) = model.tables.get_mut(key) {
+    if let Some(table) = model.objects.tables_mut().get_mut(key) {
         table.has_normalized_keys = true;
     }
     let converted = old.derive_variant(model, &old.compiled);

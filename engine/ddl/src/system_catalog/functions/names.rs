@@ -223,7 +223,7 @@ pub(super) fn register(table: &mut FunctionTable) {
     });
     table.add("pg_collation_is_visible", "oid -> bool", |call| {
         let oid = call.oid(0);
-        let mut defined = call.catalog.model.collations.keys();
+        let mut defined = call.catalog.model.collations().keys();
         let is_visible = defined
             .find(|key| derive_collation_oid(key) == oid)
             .is_none_or(|key| list_search_schemas(call.path).contains(&key.schema.as_str()));

@@ -52,7 +52,7 @@ impl CatalogSnapshot {
 
     /// Whether `relation` is `UNLOGGED`. Indexes and owned sequences follow their table.
     pub(crate) fn is_unlogged(&self, relation: &RelationEntry) -> bool {
-        let owner = self.model.sequences.get(&relation.key).and_then(|it| it.owner.as_ref());
+        let owner = self.model.sequences().get(&relation.key).and_then(|it| it.owner.as_ref());
         let table = if relation.index.is_some() { self.find_root(relation) } else { relation };
         let key = owner.map_or(&table.key, |(table, _)| table);
         self.has_annotation(key, &ObjectPart::WHOLE, AnnotationKind::Unlogged)
@@ -70,7 +70,7 @@ impl CatalogSnapshot {
             self.find_annotation(key, &part, AnnotationKind::Options).unwrap_or_default();
         let mut options: Vec<_> = recorded.iter().map(String::as_str).collect();
         options.retain(|option| *option != TEMPORARY_MARK);
-        let Some(view) = self.model.views.get(&relation.key) else { return options };
+        let Some(view) = self.model.views().get(&relation.key) else { return options };
 
         // For a view, the definition is authoritative, and the annotation only preserves the user's
         // spelling. Drop the options that contradict the definition, then add the missing ones.

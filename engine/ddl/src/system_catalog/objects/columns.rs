@@ -113,7 +113,7 @@ impl CatalogSnapshot {
             self.collect_index_columns(root, index)
         } else if let Some(table) = self.find_table(root) {
             self.collect_table_columns(root, table)
-        } else if let Some(fields) = self.model.composite_types.get(key) {
+        } else if let Some(fields) = self.model.composite_types().get(key) {
             number_columns(
                 fields
                     .iter()

@@ -48,6 +48,7 @@ impl CatalogSnapshot {
                 address_in("pg_rewrite")
             }
             (_, PartKind::Trigger) => address_in("pg_trigger"),
+            (ObjectName::Collation(_), _) => None,
             (ObjectName::Type(_), _) => address_in("pg_type"),
             (ObjectName::Function { .. }, _) => address_in("pg_proc"),
             (ObjectName::Role(_), _) => address_in("pg_authid"),

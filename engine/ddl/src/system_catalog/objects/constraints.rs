@@ -68,7 +68,7 @@ impl CatalogSnapshot {
 
     pub(crate) fn list_domain_constraints(&self) -> Vec<ConstraintEntry> {
         let mut entries = Vec::new();
-        for (key, domain) in &self.model.domains {
+        for (key, domain) in self.model.domains() {
             for check in &domain.checks {
                 let part = ObjectPart::new(PartKind::Constraint, &check.name);
                 let object = ObjectName::Type(key.clone());
@@ -92,7 +92,7 @@ impl CatalogSnapshot {
     pub(crate) fn list_linked_tables(&self) -> &BTreeSet<FullName> {
         self.linked_tables.get_or_init(|| {
             let mut linked = BTreeSet::new();
-            for (key, table) in &self.model.tables {
+            for (key, table) in self.model.tables() {
                 linked.extend(table.foreign_keys.iter().flat_map(|it| {
                     [it.partition.as_ref().unwrap_or(key).clone(), it.table.clone()]
                 }));

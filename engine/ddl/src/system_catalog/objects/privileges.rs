@@ -148,7 +148,7 @@ impl CatalogSnapshot {
         let owner = self.find_relation_owner(relation);
         let implied: &[&str] =
             if owner == OWNER { &[OWNER, SERVICE_ROLE] } else { &[SERVICE_ROLE] };
-        if let Some(sequence) = self.model.sequences.get(key) {
+        if let Some(sequence) = self.model.sequences().get(key) {
             let mut grants = grant_all(implied, &SEQUENCE_PRIVILEGES);
             apply_recorded(
                 &mut grants,

@@ -135,7 +135,7 @@ impl CatalogSnapshot {
     fn list_app_relations(&self) -> Vec<RelationEntry> {
         let model = &self.model;
         let describe = |key: &FullName, kind| {
-            let owner = model.sequences.get(key).and_then(|it| it.owner.as_ref());
+            let owner = model.sequences().get(key).and_then(|it| it.owner.as_ref());
             let table = owner.map_or(key, |(table, _)| table);
             RelationEntry {
                 ends_with_migration: self.migration_tables().contains(table),
@@ -143,7 +143,7 @@ impl CatalogSnapshot {
             }
         };
         let mut entries = Vec::new();
-        for (key, table) in &model.tables {
+        for (key, table) in model.tables() {
             let kind = if model.find_query_view(key).is_some() {
                 RelationKind::MaterializedView
             } else if table.partitioning.is_some() {
@@ -172,10 +172,10 @@ impl CatalogSnapshot {
             let entry = describe(&FullName::new("public", name.clone()), RelationKind::Table);
             entries.push(RelationEntry { has_row_security: true, ..entry });
         }
-        let views = model.views.keys().filter(|key| key.schema != MATERIALIZED_SCHEMA);
+        let views = model.views().keys().filter(|key| key.schema != MATERIALIZED_SCHEMA);
         entries.extend(views.map(|key| describe(key, RelationKind::View)));
-        entries.extend(model.sequences.keys().map(|key| describe(key, RelationKind::Sequence)));
-        for key in model.composite_types.keys() {
+        entries.extend(model.sequences().keys().map(|key| describe(key, RelationKind::Sequence)));
+        for key in model.composite_types().keys() {
             let row_type = self.find_stored_oid(&ObjectName::Type(key.clone()));
             // The type and its array type come first, so the relation gets the third OID.
             let entry = RelationEntry::new(row_type + 2, key, RelationKind::CompositeType);
@@ -210,13 +210,13 @@ impl CatalogSnapshot {
 
     /// The definition of a table that SQL has created.
     pub(crate) fn find_table(&self, relation: &RelationEntry) -> Option<&ModelTable> {
-        self.model.tables.get(&relation.key)
+        self.model.tables().get(&relation.key)
     }
 
     /// The definition of a view or a materialized view.
     pub(crate) fn find_view(&self, relation: &RelationEntry) -> Option<&ModelView> {
         let stored = self.model.find_query_view(&relation.key);
-        self.model.views.get(stored.as_ref().unwrap_or(&relation.key))
+        self.model.views().get(stored.as_ref().unwrap_or(&relation.key))
     }
 
     pub(crate) fn is_relation_visible(

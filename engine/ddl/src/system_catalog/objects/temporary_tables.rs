@@ -124,7 +124,7 @@ impl CatalogSnapshot {
         let object = ObjectName::Relation(key.clone());
         self.identities.update(&object, |identity| identity.set_id(relation.oid));
         self.temporary_owners.insert(key.clone(), relation.owner.clone());
-        self.model.views.insert(key, listed);
+        self.model.objects.views_mut().insert(key, listed);
     }
 
     /// Adds `relations` to the compiled catalog, from which the columns and dependencies of views
@@ -154,7 +154,7 @@ impl CatalogSnapshot {
         let key = qualify(name);
         for (position, kind) in &relation.serials {
             let column = &mut table.columns[*position];
-            let is_taken = |chosen: &str| self.model.sequences.contains_key(&qualify(chosen));
+            let is_taken = |chosen: &str| self.model.sequences().contains_key(&qualify(chosen));
             let sequence = qualify(&choose_name(name, &column.name, "seq", is_taken));
             let owner = Some((key.clone(), column.name.clone()));
             let options = ModelSequence {
@@ -164,7 +164,7 @@ impl CatalogSnapshot {
                 owner,
                 grants: GrantSet::EMPTY,
             };
-            self.model.sequences.insert(sequence.clone(), options);
+            self.model.objects.sequences_mut().insert(sequence.clone(), options);
             self.temporary_owners.insert(sequence.clone(), relation.owner.clone());
             column.source = match kind {
                 SerialKind::Serial => ValueSource::Sequence(sequence),
@@ -181,7 +181,7 @@ impl CatalogSnapshot {
             parts.entry(ObjectPart::new(PartKind::Column, &column.name)).or_default().id = number;
         }
         self.temporary_owners.insert(key.clone(), relation.owner.clone());
-        self.model.tables.insert(key, table.into());
+        self.model.objects.tables_mut().insert(key, table.into());
     }
 
     pub(crate) fn has_temporary_tables(&self) -> bool {
@@ -191,7 +191,7 @@ impl CatalogSnapshot {
     /// The temporary tables of a running migration.
     pub(super) fn migration_tables(&self) -> &BTreeSet<FullName> {
         self.migration_tables.get_or_init(|| {
-            let marked = self.model.tables.keys().filter(|key| {
+            let marked = self.model.tables().keys().filter(|key| {
                 let options =
                     self.find_annotation(key, &ObjectPart::WHOLE, AnnotationKind::Options);
                 options.unwrap_or_default().iter().any(|option| option == TEMPORARY_MARK)

@@ -137,7 +137,7 @@ impl CatalogSnapshot {
             }
             SqlType::Row(wanted) => {
                 // Recover the name by finding the composite type or table with this very row type.
-                let keys = self.model.composite_types.keys().chain(self.model.tables.keys());
+                let keys = self.model.composite_types().keys().chain(self.model.tables().keys());
                 let named = keys.map(quote_key).find(|name| {
                     let resolved = self.compiled.parse_type(name);
                     matches!(resolved, Ok(SqlType::Row(own)) if Arc::ptr_eq(&own, wanted))

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use aerodb_sql::{FullName, SqlType};
+use aerodb_sql::{FullName, QualifiedName, SqlType};
 
-use super::{ObjectDirectory, derive_oid};
+use super::{ObjectDirectory, SearchPath, derive_oid, list_search_schemas};
 use crate::model::names::EXTENSIONS_SCHEMA;
 use crate::model::{ElementType, ObjectName};
 use crate::rendering::render_type;
@@ -123,6 +123,50 @@ static BUILT_IN_TYPES: LazyLock<Vec<TypeEntry>> = LazyLock::new(|| {
     include_str!("built_in_types.txt").lines().filter_map(TypeEntry::parse).collect()
 });
 
+/// Lists `entries`, followed by their array types.
+fn list_with_arrays(mut entries: Vec<TypeEntry>) -> ObjectDirectory<TypeEntry> {
+    let elements = entries.iter().filter(|entry| entry.array != 0);
+    let mut taken: BTreeSet<_> = entries.iter().map(|entry| entry.key.clone()).collect();
+    let mut arrays: Vec<_> = elements.map(|entry| entry.describe_array(&mut taken)).collect();
+    entries.append(&mut arrays);
+    ObjectDirectory::new(entries, |entry| (entry.oid, &entry.key))
+}
+
+/// The types of `pg_catalog`.
+static BUILT_IN_DIRECTORY: LazyLock<ObjectDirectory<TypeEntry>> =
+    LazyLock::new(|| list_with_arrays(BUILT_IN_TYPES.to_vec()));
+
+/// The types of a snapshot. Every result set needs built-in ones, so finding those does not list
+/// the row types of all tables.
+#[derive(Clone, Copy)]
+pub(crate) struct TypeDirectory<'s>(&'s CatalogSnapshot);
+
+impl<'s> TypeDirectory<'s> {
+    pub(crate) fn iter(self) -> std::slice::Iter<'s, TypeEntry> {
+        self.0.list_all_types().iter()
+    }
+
+    pub(crate) fn get(self, oid: Oid) -> Option<&'s TypeEntry> {
+        BUILT_IN_DIRECTORY.get(oid).or_else(|| self.0.list_all_types().get(oid))
+    }
+
+    pub(crate) fn find(self, schema: &str, name: &str) -> Option<&'s TypeEntry> {
+        let types =
+            if schema == PG_CATALOG { &BUILT_IN_DIRECTORY } else { self.0.list_all_types() };
+        types.find(schema, name)
+    }
+
+    /// The first type with this name on the search path.
+    pub(crate) fn search(self, name: &str, path: SearchPath<'_>) -> Option<&'s TypeEntry> {
+        list_search_schemas(path).into_iter().find_map(|schema| self.find(schema, name))
+    }
+
+    /// The type that a name in a definition refers to.
+    pub(crate) fn resolve(self, name: &QualifiedName) -> Option<&'s TypeEntry> {
+        self.0.list_all_types().resolve(name)
+    }
+}
+
 fn contains_type(used: &SqlType, name: &str) -> bool {
     match used {
         SqlType::Array(element) => contains_type(element, name),
@@ -133,7 +177,11 @@ fn contains_type(used: &SqlType, name: &str) -> bool {
 }
 
 impl CatalogSnapshot {
-    pub(crate) fn types(&self) -> &ObjectDirectory<TypeEntry> {
+    pub(crate) fn types(&self) -> TypeDirectory<'_> {
+        TypeDirectory(self)
+    }
+
+    fn list_all_types(&self) -> &ObjectDirectory<TypeEntry> {
         self.types.get_or_init(|| {
             let mut entries = BUILT_IN_TYPES.to_vec();
             for name in EXTENSION_TYPES.into_iter().filter(|name| self.has_extension_type(name)) {
@@ -163,7 +211,7 @@ impl CatalogSnapshot {
                     input,
                 )
             };
-            for key in self.model.enums.keys() {
+            for key in self.model.enums().keys() {
                 entries.push(TypeEntry {
                     length: 4,
                     kind: "e",
@@ -172,7 +220,7 @@ impl CatalogSnapshot {
                     ..describe(key, "enum_in")
                 });
             }
-            for key in self.model.domains.keys() {
+            for key in self.model.domains().keys() {
                 entries.push(TypeEntry { kind: "d", ..describe(key, "domain_in") });
             }
             for relation in self.relations().iter().filter(|relation| relation.row_type != 0) {
@@ -185,20 +233,14 @@ impl CatalogSnapshot {
                     ..entry
                 });
             }
-
-            let elements = entries.iter().filter(|entry| entry.array != 0);
-            let mut taken: BTreeSet<_> = entries.iter().map(|entry| entry.key.clone()).collect();
-            let mut arrays: Vec<_> =
-                elements.map(|entry| entry.describe_array(&mut taken)).collect();
-            entries.append(&mut arrays);
-            ObjectDirectory::new(entries, |entry| (entry.oid, &entry.key))
+            list_with_arrays(entries)
         })
     }
 
     /// Whether to list the extension type `name`: either its extension was created, or a column or
     /// function signature uses the type, which AeroDB allows without `CREATE EXTENSION`.
     pub(super) fn has_extension_type(&self, name: &str) -> bool {
-        let mut columns = self.model.tables.values().flat_map(|table| &table.columns);
+        let mut columns = self.model.tables().values().flat_map(|table| &table.columns);
         let mut inputs = self.compiled.functions().flat_map(|function| function.inputs());
         self.model.extensions.contains(name)
             || (name == "lquery" && self.has_extension_type("ltree"))
@@ -212,7 +254,7 @@ impl CatalogSnapshot {
 
     /// The base type of a domain, or any other type itself.
     pub(crate) fn resolve_domain(&self, used: TypeUse) -> TypeUse {
-        let domain = self.model.domains.get(&self.describe_type(used.oid).key);
+        let domain = self.model.domains().get(&self.describe_type(used.oid).key);
         domain.map_or(used, |domain| self.resolve_type(&render_type(&domain.base)))
     }
 

@@ -13,7 +13,7 @@ use crate::system_catalog::quoting::list_names;
 impl CatalogPrinter<'_> {
     /// The condition of a check of the table or domain `parent`.
     pub(super) fn print_check(&mut self, parent: &FullName, source: &str) -> String {
-        let Some(domain) = self.catalog.model.domains.get(parent) else {
+        let Some(domain) = self.catalog.model.domains().get(parent) else {
             return self.print_condition(parent, source);
         };
         self.sql.print_expression(source, "boolean", RowContext::Domain(&render_type(&domain.base)))

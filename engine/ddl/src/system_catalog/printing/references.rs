@@ -114,7 +114,7 @@ impl CatalogPrinter<'_> {
             TextKind::ColumnExpression => self.print_column_expression(relation?, column()?)?,
             TextKind::ColumnNotNull => format!("{} IS NOT NULL", quote_name(&column()?.name)),
             TextKind::DomainDefault => {
-                let domain = catalog.model.domains.get(&catalog.types().get(object)?.key)?;
+                let domain = catalog.model.domains().get(&catalog.types().get(object)?.key)?;
                 self.sql.print_inline_default(domain.default.as_ref()?, &render_type(&domain.base))
             }
             TextKind::IndexCondition => {

@@ -70,7 +70,7 @@ impl DefinitionSchema for VisibleSchema<'_> {
             "e" => UserTypeShape::Enum,
             "c" => UserTypeShape::Composite,
             _ => UserTypeShape::Domain(render_type(
-                &self.catalog.model.domains.get(&entry.key)?.base,
+                &self.catalog.model.domains().get(&entry.key)?.base,
             )),
         };
         Some((entry.key.clone(), shape))
@@ -85,7 +85,7 @@ impl DefinitionSchema for VisibleSchema<'_> {
     fn describe_relation(&self, key: &FullName) -> Option<RelationShape<'_>> {
         let catalog = self.catalog;
         let columns = catalog.list_columns(catalog.find_relation(key)?).iter();
-        if let Some(view) = catalog.model.views.get(key) {
+        if let Some(view) = catalog.model.views().get(key) {
             let columns = columns.map(|column| column.name.clone()).collect();
             return Some(RelationShape::View { query: &view.query, columns });
         }

@@ -99,7 +99,7 @@ pub(super) fn add_standard_columns(
     let view = catalog.compiled.view(relation.schema(), relation.name());
     for (position, column) in catalog.list_columns(relation).iter().enumerate() {
         let declared = catalog.describe_type(column.column_type.oid);
-        let domain = catalog.model.domains.get(&declared.key);
+        let domain = catalog.model.domains().get(&declared.key);
         // A view column without an origin is an expression instead of a table column.
         let is_computed = view.is_some_and(|view| matches!(view.origins.get(position), Some(None)));
         // Hide the row from roles that have no privilege on the column.

@@ -163,7 +163,7 @@ impl DependencyGraph<'_> {
         }
         // A sequence depends on the column that owns it.
         if let Some((table, column)) =
-            catalog.model.sequences.get(&relation.key).and_then(|it| it.owner.as_ref())
+            catalog.model.sequences().get(&relation.key).and_then(|it| it.owner.as_ref())
             && let Some(table) = catalog.find_relation(table)
             && let Some(sequence) = describe_sequence(catalog, &relation.key)
         {
@@ -241,7 +241,7 @@ impl DependencyGraph<'_> {
             self.link(address, "pg_type", domain.oid, AUTOMATIC);
             if let ConstraintKind::Check(check) = &constraint.kind {
                 let value_type =
-                    catalog.model.domains.get(&domain.key).map(|it| render_type(&it.base));
+                    catalog.model.domains().get(&domain.key).map(|it| render_type(&it.base));
                 let context = ExpressionContext { value_type, ..ExpressionContext::default() };
                 let names = catalog.compiled.bind_expression_names(&check.expression, &context);
                 self.link_names(address, names);
@@ -327,7 +327,7 @@ impl DependencyGraph<'_> {
 
     fn add_domain_default(&mut self, entry: &TypeEntry) {
         let catalog = self.catalog;
-        let Some(domain) = catalog.model.domains.get(&entry.key) else { return };
+        let Some(domain) = catalog.model.domains().get(&entry.key) else { return };
         let Some(source) = &domain.default else { return };
         let result_type = Some(render_type(&domain.base));
         let context = ExpressionContext { result_type, ..ExpressionContext::default() };

@@ -28,11 +28,11 @@ pub(super) fn describe_sequence(
     catalog: &CatalogSnapshot,
     key: &FullName,
 ) -> Option<SequenceOptions> {
-    let sequence = catalog.model.sequences.get(key)?;
+    let sequence = catalog.model.sequences().get(key)?;
     let owner = sequence
         .owner
         .as_ref()
-        .and_then(|(table, column)| catalog.model.tables.get(table)?.find_column(column));
+        .and_then(|(table, column)| catalog.model.tables().get(table)?.find_column(column));
     let read_clause = |kind| catalog.read_annotation(key, &ObjectPart::WHOLE, kind);
     let read_number = |kind| read_clause(kind).and_then(|number| number.parse::<i64>().ok());
     let type_oid = catalog.resolve_type(catalog.model.find_sequence_type(key)).oid;

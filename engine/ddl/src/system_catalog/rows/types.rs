@@ -127,7 +127,7 @@ pub(super) fn add_types(catalog: &CatalogSnapshot, rows: &mut RowSet) {
                 typowner: catalog.find_role_oid(owner),
             });
         }
-        if let Some(domain) = catalog.model.domains.get(&entry.key) {
+        if let Some(domain) = catalog.model.domains().get(&entry.key) {
             let default = domain.default.is_some().then(|| TextKind::DomainDefault.of(entry.oid));
             set_columns!(rows, {
                 typnotnull: domain.is_not_null,
@@ -144,7 +144,7 @@ pub(super) fn add_types(catalog: &CatalogSnapshot, rows: &mut RowSet) {
 /// Fills `pg_enum`.
 pub(super) fn add_labels(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for entry in catalog.types().iter() {
-        let labels = catalog.model.enums.get(&entry.key).into_iter().flatten();
+        let labels = catalog.model.enums().get(&entry.key).into_iter().flatten();
         for (label, order) in labels.zip(catalog.model.list_label_orders(&entry.key)) {
             add_row!(rows, {
                 oid: derive_oid(&["label", &entry.oid.to_string(), label]),
@@ -177,7 +177,7 @@ fn list_named_collations(catalog: &CatalogSnapshot) -> BTreeMap<FullName, NamedC
     let built_in: Vec<_> = IcuCollation::list_built_in_names()
         .filter_map(|name| ColumnCollation::find_built_in(&name))
         .collect();
-    let tables = || catalog.model.tables.values();
+    let tables = || catalog.model.tables().values();
     let columns = tables().flat_map(|table| &table.columns).map(|column| &column.collation);
     let keys = tables().flat_map(|table| &table.indexes).flat_map(|index| &index.keys);
     let all = built_in
@@ -185,7 +185,7 @@ fn list_named_collations(catalog: &CatalogSnapshot) -> BTreeMap<FullName, NamedC
         .chain(columns)
         .filter_map(ColumnCollation::as_named)
         .chain(keys.filter_map(|key| key.collation.as_ref()))
-        .chain(catalog.model.collations.values());
+        .chain(catalog.model.collations().values());
     all.map(|it| (it.key.clone(), it.clone())).collect()
 }
 
@@ -228,7 +228,7 @@ pub(super) fn add_standard_collations(catalog: &CatalogSnapshot, rows: &mut RowS
 
 /// Fills `information_schema.domains`.
 pub(super) fn add_domains(catalog: &CatalogSnapshot, rows: &mut RowSet) {
-    for (FullName { schema, name }, domain) in &catalog.model.domains {
+    for (FullName { schema, name }, domain) in catalog.model.domains() {
         let base = catalog.resolve_type(&render_type(&domain.base));
         let default =
             catalog.types().find(schema, name).map(|it| TextKind::DomainDefault.of(it.oid));

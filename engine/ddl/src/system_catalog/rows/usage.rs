@@ -42,7 +42,7 @@ pub(super) fn add_column_domains(
 ) {
     for column in list_columns(catalog, table) {
         let key = &catalog.describe_type(column.column_type.oid).key;
-        if catalog.model.domains.contains_key(key) {
+        if catalog.model.domains().contains_key(key) {
             add_table(table, rows);
             set_columns!(rows, {
                 column_name: &column.name,

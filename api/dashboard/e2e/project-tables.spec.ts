@@ -348,3 +348,21 @@ test('names and values with quotes, markup and SQL stay text', async ({ signedIn
   await expectText();
   expect(await runSql('select count(*) from teams')).toEqual([[2]]);
 });
+
+test('a long list of tables has pages and a filter', async ({ signedIn: page }) => {
+  const names = Array.from({ length: 110 }, (_, at) => `many_${String(at).padStart(3, '0')}`);
+  await runSql(names.map((name) => `create table ${name} (id int primary key)`).join(';'));
+  try {
+    await open(page, '/collections');
+    const findRow = (name: string) => page.getByRole('cell', { name, exact: true });
+    const filter = page.getByRole('combobox', { name: 'Find a table or view' });
+    await expect(filter).toBeVisible();
+    await expect(findRow('many_000')).toBeVisible();
+    await expect(findRow('many_109')).toBeHidden();
+    await filter.fill('Y_109');
+    await expect(findRow('many_109')).toBeVisible();
+    await expect(findRow('many_000')).toBeHidden();
+  } finally {
+    await runSql(`drop table ${names.join(', ')}`);
+  }
+});

@@ -13,11 +13,14 @@ import { Failure } from '../ui/Failure';
 import { bytes, count } from '../ui/format';
 import { PageHeader } from '../ui/PageHeader';
 import { PageLink } from '../ui/PageLink';
+import { usePagedList } from '../ui/usePagedList';
 import { ImportNew } from './ImportNew';
 import { NewCollection } from './NewCollection';
 
 const NewTable = lazy(() => import('../tables/NewTable'));
 const References = lazy(() => import('./ReferenceDiagram'));
+/** A larger diagram takes too long to lay out, and cannot be read. */
+const DIAGRAM_COLLECTIONS_MAX = 500;
 
 export function CollectionsPage() {
   const { data, error } = useQuery(collections);
@@ -27,7 +30,8 @@ export function CollectionsPage() {
   const native = data?.filter(({ name }) => !tables.has(name)) ?? [];
   const [isCreating, setCreating] = useState(false);
   useOpening('table', () => setCreating(true));
-  const figures = useQueries({ queries: native.map(({ name }) => stats(name)) });
+  const { shown, controls } = usePagedList(native, 'Find a collection', ({ name }) => name);
+  const figures = useQueries({ queries: shown.map(({ name }) => stats(name)) });
   const editable = useEditable('collections');
   return (
     <Stack maw={1200}>
@@ -66,6 +70,7 @@ export function CollectionsPage() {
           fields, or drop a CSV or JSON file on this page.
         </Empty>
       )}
+      {controls}
       {native.length > 0 && (
         <Table.ScrollContainer minWidth={600} className="card">
           <Table>
@@ -80,7 +85,7 @@ export function CollectionsPage() {
               </Table.Tr>
             </Table.Thead>
             <Table.Tbody>
-              {native.map((collection, index) => {
+              {shown.map((collection, index) => {
                 const figure = figures[index]?.data;
                 return (
                   <Table.Tr key={collection.name}>
@@ -107,7 +112,7 @@ export function CollectionsPage() {
           </Table>
         </Table.ScrollContainer>
       )}
-      {data && data.length > 1 && (
+      {data && data.length > 1 && data.length <= DIAGRAM_COLLECTIONS_MAX && (
         <Stack className="card" p="sm" gap="xs">
           <Title order={2}>Diagram</Title>
           <Suspense>

@@ -20,6 +20,8 @@ import { useLock } from './settings';
 
 /** Collections that are offered for `collection/id`, and to import a file into. */
 const OFFERED_MAX = 5;
+/** Typing more of a name finds the other collections. */
+const COLLECTIONS_MAX = 300;
 
 interface Entry {
   id: string;
@@ -69,7 +71,7 @@ export default function PaletteResults({ query }: { query: string }) {
     ],
     [
       'Collections',
-      fitting.map((collection) => ({
+      fitting.slice(0, COLLECTIONS_MAX).map((collection) => ({
         id: `collection ${collection.name}`,
         label: collection.name,
         description: collection.defined_in_sql ? 'Table' : 'Documents',

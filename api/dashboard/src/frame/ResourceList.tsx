@@ -16,6 +16,7 @@ import { collections } from '../api/queries';
 import { buckets } from '../files/files';
 import { functions } from '../functions/functions';
 import { findTable, formatName, listViews, useDefinitions } from '../tables/relations';
+import { count } from '../ui/format';
 import classes from './Sidebar.module.css';
 import { useEditable } from './settings';
 
@@ -51,6 +52,9 @@ const KINDS = {
 } as const;
 
 type ResourceKind = keyof typeof KINDS;
+
+/** The entries that are listed besides the open one. The search finds the others. */
+const SHOWN_MAX = 300;
 
 /** The names of one kind of resource, or undefined while they load. */
 function useNames(kind: ResourceKind | undefined): string[] | undefined {
@@ -105,9 +109,10 @@ export function ResourceList({ kind, onOpen }: { kind: ResourceKind; onOpen: () 
     isCurrent: schema === search.schema && name === search.name,
     isUnprotected: false,
   }));
-  const shown = [...resources, ...views].filter(({ label }) =>
+  const matching = [...resources, ...views].filter(({ label }) =>
     label.toLowerCase().includes(wanted),
   );
+  const shown = matching.filter(({ isCurrent }, position) => position < SHOWN_MAX || isCurrent);
   const createLabel = hasTables ? 'Create a table' : create;
   const searchLabel = `Search ${hasTables ? 'tables' : kind}`;
   return (
@@ -164,6 +169,11 @@ export function ResourceList({ kind, onOpen }: { kind: ResourceKind; onOpen: () 
             {isUnprotected && <IconLockOpen size={14} color="var(--warning)" aria-hidden />}
           </Link>
         ))}
+        {shown.length < matching.length && (
+          <Text size="xs" c="dimmed" px={10} py={4}>
+            Search to find the other {count(matching.length - shown.length)}
+          </Text>
+        )}
         {shown.length === 0 && (
           <Text size="xs" c="dimmed" px={10} py={4}>
             {names.length === 0 ? 'None yet' : 'No matches'}

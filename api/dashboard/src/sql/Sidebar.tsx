@@ -14,6 +14,7 @@ import { useEditable } from '../frame/settings';
 import { confirm } from '../ui/confirm';
 import { Failure } from '../ui/Failure';
 import { time } from '../ui/format';
+import { usePagedList } from '../ui/usePagedList';
 import { clearHistory, listHistory, watchHistory } from './history';
 import classes from './Sql.module.css';
 import { deleteScript, savedScripts } from './saved';
@@ -151,7 +152,8 @@ function HistoryList() {
 }
 
 function TableList() {
-  return useTables('').map(({ schema, name, isView, collection = `${schema}.${name}` }) => (
+  const { shown, controls } = usePagedList(useTables(''), 'Find a table', ({ name }) => name);
+  const links = shown.map(({ schema, name, isView, collection = `${schema}.${name}` }) => (
     <ScriptLink
       key={collection}
       search={{ table: collection }}
@@ -160,4 +162,10 @@ function TableList() {
       {...(isView ? { description: 'View' } : {})}
     />
   ));
+  return (
+    <>
+      {controls}
+      {links}
+    </>
+  );
 }

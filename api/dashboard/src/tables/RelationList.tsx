@@ -5,34 +5,47 @@ import type { SqlDefinitions } from '../sql/sql';
 import { bytes, count } from '../ui/format';
 import { ListTable } from '../ui/ListTable';
 import { PageLink } from '../ui/PageLink';
-import { formatName, listViews, type SqlTable } from './relations';
+import { usePagedList } from '../ui/usePagedList';
+import { formatName, listViews, type SqlTable, type SqlView } from './relations';
 import { SecurityBadge } from './SecurityBadge';
 
 /** The SQL tables and views. */
 export function RelationList({ defined }: { defined: SqlDefinitions }) {
+  const relations = [...defined.tables, ...listViews(defined)];
+  const { shown, controls } = usePagedList(relations, 'Find a table or view', formatName);
   return (
-    <ListTable headers={['Name', 'Security', 'Type', 'Policies', 'Columns', 'Rows', 'Size']}>
-      {defined.tables.map((table) => (
-        <TableRow key={table.collection} table={table} />
-      ))}
-      {listViews(defined).map((view) => (
-        <Table.Tr key={formatName(view)}>
-          <Table.Td>
-            <PageLink size="sm" to="/views" search={{ schema: view.schema, name: view.name }}>
-              {formatName(view)}
-            </PageLink>
-          </Table.Td>
-          <Table.Td>
-            <SecurityBadge subject={view} />
-          </Table.Td>
-          <Table.Td>View</Table.Td>
-          <Table.Td>–</Table.Td>
-          <Table.Td>{view.columns.length}</Table.Td>
-          <Table.Td>–</Table.Td>
-          <Table.Td>–</Table.Td>
-        </Table.Tr>
-      ))}
-    </ListTable>
+    <>
+      {controls}
+      <ListTable headers={['Name', 'Security', 'Type', 'Policies', 'Columns', 'Rows', 'Size']}>
+        {shown.map((relation) =>
+          'collection' in relation ? (
+            <TableRow key={relation.collection} table={relation} />
+          ) : (
+            <ViewRow key={formatName(relation)} view={relation} />
+          ),
+        )}
+      </ListTable>
+    </>
+  );
+}
+
+function ViewRow({ view }: { view: SqlView }) {
+  return (
+    <Table.Tr>
+      <Table.Td>
+        <PageLink size="sm" to="/views" search={{ schema: view.schema, name: view.name }}>
+          {formatName(view)}
+        </PageLink>
+      </Table.Td>
+      <Table.Td>
+        <SecurityBadge subject={view} />
+      </Table.Td>
+      <Table.Td>View</Table.Td>
+      <Table.Td>–</Table.Td>
+      <Table.Td>{view.columns.length}</Table.Td>
+      <Table.Td>–</Table.Td>
+      <Table.Td>–</Table.Td>
+    </Table.Tr>
   );
 }
 

@@ -4,6 +4,7 @@ import type { Schemas } from '../api/request';
 import { definitions, type SqlDefinitions } from '../sql/sql';
 
 export type SqlTable = Schemas['SqlTableDescription'];
+export type SqlView = Schemas['SqlViewDescription'];
 export type SqlColumn = Schemas['SqlColumnDescription'];
 export type SqlPolicy = Schemas['SqlPolicyDescription'];
 export type SqlEnum = Schemas['SqlEnumDescription'];
@@ -26,8 +27,16 @@ export const formatName = ({ schema, name }: QualifiedName): string =>
 export const listViews = (defined: SqlDefinitions | undefined) =>
   defined?.views?.filter(({ schema }) => schema !== MATERIALIZED_SCHEMA) ?? [];
 
-export const findTable = (defined: SqlDefinitions | undefined, collection: string) =>
-  defined?.tables.find((table) => table.collection === collection);
+/** Lists look up each of their rows, and a cluster can have thousands of tables. */
+const tablesByCollection = new WeakMap<SqlDefinitions, Map<string, SqlTable>>();
+
+export function findTable(defined: SqlDefinitions | undefined, collection: string) {
+  if (!defined) return undefined;
+  const tables =
+    tablesByCollection.get(defined) ?? new Map(defined.tables.map((it) => [it.collection, it]));
+  tablesByCollection.set(defined, tables);
+  return tables.get(collection);
+}
 
 /** The definitions, for pages that also work without them. */
 export function useDefinitions(isWanted = true): SqlDefinitions | undefined {

@@ -87,8 +87,8 @@ impl DefinitionReader {
         self.restore_meaning(preserved, None, &format!("adding {}", added[0]))
     }
 
-    /// Renames an object and rewrites the stored SQL that refers to it. The callback `update` changes
-    /// the parts of the model that list the object by name.
+    /// Renames an object and rewrites the stored SQL that refers to it. The callback `update`
+    /// changes the parts of the model that list the object by name.
     pub(crate) fn rename_object(
         &mut self,
         rename: &ObjectRename,

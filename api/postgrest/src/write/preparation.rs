@@ -190,7 +190,7 @@ fn check_size(
     // Each value takes at least one byte of a document.
     let max = limits.document_bytes_max;
     if body.len() > max && count_values(body) > max {
-        let detail = format!("the row exceeds the document size limit of {max} bytes");
+        let detail = format!("the row exceeds the limit of {max} bytes (document_bytes_max)");
         return Err(Problem::new(Code::DocumentTooLarge, detail));
     }
     Ok(())

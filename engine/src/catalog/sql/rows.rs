@@ -333,13 +333,13 @@ impl MappedTable {
         // Most rows are canonical as they were serialized, and need not be parsed again.
         if !self.table.definition.is_schemaless && input::is_canonical_row(fields, &limits) {
             input::check_id_within(id, &limits)?;
-            input::check_document_size(bytes.len(), &limits)?;
+            input::check_document_size(fields, bytes.len(), &limits)?;
             return Ok(NewDocument { id: id.to_owned(), fields: bytes.into() });
         }
         let mut document = input::put(id, &bytes, &limits)?;
         // Validation removes white space, and with it the verbatim forms.
         if fields.has_verbatim() {
-            input::check_document_size(bytes.len(), &limits)?;
+            input::check_document_size(fields, bytes.len(), &limits)?;
             document.fields = bytes.into();
         }
         Ok(document)

@@ -47,7 +47,7 @@ use crate::base::hash_maps::{DocKey, HashMap, IndexMap};
 use crate::base::limits::Limits;
 use crate::catalog::Catalog;
 use crate::catalog::snapshots::SnapshotSummary;
-use crate::catalog::sql::row_formats::RowFormat;
+use crate::catalog::sql::row_formats::{ByteaForm, RowFormat};
 use crate::document::index::CompiledIndex;
 use crate::engine::Engine;
 use crate::query::index_usage::IndexUsage;
@@ -254,7 +254,11 @@ impl Overlay {
         // The seed lets the versions of one row differ in their formats.
         let draw = || crc32c::crc32c_append(self.staged.len() as u32, id.as_bytes()) % 100;
         let is_packed = percent >= 100 || u64::from(draw()) < percent;
-        if is_packed { RowFormat::Packed } else { RowFormat::Json }
+        if is_packed {
+            RowFormat::Packed(ByteaForm::at_level(self.feature_level))
+        } else {
+            RowFormat::Json
+        }
     }
 
     pub(super) fn set_feature_level(&mut self, level: u32) {

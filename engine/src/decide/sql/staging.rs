@@ -16,7 +16,7 @@ use super::host::{HostError, OverlayHost};
 use super::keys::changes::DocumentVersion;
 use super::rows::check_operation;
 use crate::base::levels::UPGRADE_UNFINISHED;
-use crate::catalog::sql::row_formats::RowFormat;
+use crate::catalog::sql::row_formats::{RowFormat, count_string_bytes};
 use crate::catalog::sql::{MappedTable, TableKind};
 use crate::decide::base::detachable::BATCH_ADVICE;
 use crate::decide::base::error::{DecideError, already_exists};
@@ -134,8 +134,8 @@ impl OverlayHost<'_, '_> {
         let format = overlay.choose_row_format(id);
         let old = existing.map(|existing| &existing.body);
         if is_valid
-            && format == RowFormat::Packed
-            && let Some(row) = table.pack_row(id, values, old, self.writer.limits)?
+            && let RowFormat::Packed(bytea_form) = format
+            && let Some(row) = table.pack_row(id, values, old, bytea_form, self.writer.limits)?
         {
             return Ok((RecordBody::packed(id, stamp, row), None));
         }
@@ -207,8 +207,8 @@ impl OverlayHost<'_, '_> {
                 .into()
         };
         if table.kind == TableKind::Collection {
-            // Encoding copies an array several times, so first refuse one that cannot fit.
-            let bytes_min: usize = values.iter().map(SqlValue::count_nested_string_bytes).sum();
+            // Encoding copies a value several times, so first refuse one that cannot fit.
+            let bytes_min: usize = values.iter().map(count_string_bytes).sum();
             if bytes_min > self.writer.limits.document_bytes_max {
                 return Err(refuse_document(input::report_oversized_row(self.writer.limits)));
             }

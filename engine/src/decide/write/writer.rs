@@ -420,12 +420,13 @@ impl OverlayWriter<'_> {
             schema::check(self.overlay, target, id, fields, self.meter)
                 .map_err(|error| self.redact_violations(target, error))?;
         }
-        let bytes = now.body.len();
         let max = self.limits.document_bytes_max;
-        if bytes > max {
+        // The length is cheaper to find, and is never the smaller of the two sizes.
+        if now.body.len() > max && now.body.measure_for_limit() > max {
+            let bytes = now.body.measure_for_limit();
             let detail = format!(
                 "the document would be {bytes} bytes including system fields, which exceeds the \
-                 limit of {max}"
+                 limit of {max} (document_bytes_max)"
             );
             return Err(Refusal {
                 document_id: id.to_owned(),

@@ -304,9 +304,10 @@ pub(crate) fn document(
     };
     fields.retain(|(name, _)| !SYSTEM_FIELDS.contains(&name.as_str()));
     check_document_fields(&fields, limits)?;
-    let fields = Value::Object(fields).to_bytes();
-    check_document_size(fields.len(), limits)?;
-    Ok(NewDocument { id, fields: fields.into() })
+    let fields = Value::Object(fields);
+    let json = fields.to_bytes();
+    check_document_size(&fields, json.len(), limits)?;
+    Ok(NewDocument { id, fields: json.into() })
 }
 
 /// Whether [`put`] would keep the serialized `fields` unchanged, given a valid ID and size.
@@ -319,18 +320,42 @@ pub(crate) fn is_canonical_row(fields: &Value, limits: &Limits) -> bool {
         && check_document_fields(members, limits).is_ok()
 }
 
-pub(crate) fn check_document_size(bytes: usize, limits: &Limits) -> Result<(), Error> {
+/// Refuses `fields`, whose JSON has `json_bytes`, if no collection could store them.
+///
+/// Each byte of a `bytea` column counts once. Column types are unknown here, so every field in that
+/// format gets the benefit, and the leader checks the exact size when it stages the document.
+pub(crate) fn check_document_size(
+    fields: &Value,
+    json_bytes: usize,
+    limits: &Limits,
+) -> Result<(), Error> {
     let bytes_max = limits.document_bytes_max;
+    if json_bytes <= bytes_max {
+        return Ok(());
+    }
+    let members = fields.as_object().unwrap_or_default();
+    let bytea_bytes: usize = members.iter().filter_map(|(_, value)| measure_bytea(value)).sum();
+    let bytes = json_bytes - bytea_bytes;
     if bytes <= bytes_max {
         return Ok(());
     }
-    let message = format!("the document is {bytes} bytes, which exceeds the limit of {bytes_max}");
+    let message = format!(
+        "the document is {bytes} bytes, which exceeds the limit of {bytes_max} (document_bytes_max)"
+    );
     Err(Error::new(InputErrorKind::TooLarge, "document_too_large", "", message))
+}
+
+/// The number of bytes that `value` encodes, if it has the hexadecimal format of `bytea`.
+fn measure_bytea(value: &Value) -> Option<usize> {
+    let digits = value.as_str()?.strip_prefix("\\x")?;
+    digits.bytes().all(|digit| digit.is_ascii_hexdigit()).then_some(digits.len() / 2)
 }
 
 /// The error for a SQL row that is refused before the size of its document is known.
 pub(crate) fn report_oversized_row(limits: &Limits) -> Error {
-    let message = format!("the document exceeds the limit of {} bytes", limits.document_bytes_max);
+    let bytes_max = limits.document_bytes_max;
+    let message =
+        format!("the document exceeds the limit of {bytes_max} bytes (document_bytes_max)");
     Error::new(InputErrorKind::TooLarge, "document_too_large", "", message)
 }
 

@@ -17,6 +17,7 @@ pub(crate) fn convert_cell(cell: RowCell<'_>, target: &mut Value) -> Option<()> 
         RowCell::TimestampTz(at) => set_utf8(FormattedCell::from_utc(at).as_bytes(), target)?,
         RowCell::Text(text) => set_utf8(text, target)?,
         RowCell::Json(json) => stored::parse_into(json, target)?,
+        RowCell::Bytes(bytes) => *target = Value::String(format!("\\x{}", hex::encode(bytes))),
     }
     Some(())
 }

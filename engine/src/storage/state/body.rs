@@ -1,6 +1,6 @@
 //! The *body* of a document version, which is stored as JSON or as a packed row (`packed_row.rs`).
-//! Every byte slice that these types return is JSON, and every size is that of the JSON, so readers
-//! and limits do not depend on the stored format.
+//! Every byte slice that these types return is JSON, and every length is that of the JSON, so
+//! readers do not depend on the stored format.
 
 use std::borrow::Cow;
 use std::ops::Deref;
@@ -103,6 +103,15 @@ impl RecordBody {
         match self {
             Self::Json(json) => json.len(),
             Self::Packed(packed) => packed.row.view().measure_json(packed.stamp.revision),
+        }
+    }
+
+    /// The size that `document_bytes_max` limits: that of the JSON, except that each byte of a
+    /// `Bytes` cell counts once.
+    pub(crate) fn measure_for_limit(&self) -> usize {
+        match self {
+            Self::Json(json) => json.len(),
+            Self::Packed(packed) => self.len() - packed.row.view().count_bytea_bytes(),
         }
     }
 

@@ -31,9 +31,10 @@ const TAG_TIMESTAMP: u8 = 6;
 const TAG_TIMESTAMP_TZ: u8 = 7;
 const TAG_TEXT: u8 = 8;
 const TAG_JSON: u8 = 9;
+const TAG_BYTES: u8 = 10;
 
 /// The valid sizes of a value, by its tag.
-static VALUE_BYTES: [Range<usize>; TAG_JSON as usize + 1] = [
+static VALUE_BYTES: [Range<usize>; TAG_BYTES as usize + 1] = [
     0..1,          // Null
     0..1,          // False
     0..1,          // True
@@ -44,6 +45,7 @@ static VALUE_BYTES: [Range<usize>; TAG_JSON as usize + 1] = [
     0..9,          // Timestamp with time zone
     0..usize::MAX, // Text
     0..usize::MAX, // JSON
+    0..usize::MAX, // Bytes
 ];
 
 /// A well-formed packed row. Only the `state` module can access its bytes.
@@ -113,6 +115,16 @@ impl<'a> RowView<'a> {
         bytes as usize + count_digits(revision)
     }
 
+    /// The total length of the `Bytes` cells. Their JSON has two digits for each byte, which
+    /// `document_bytes_max` counts as one.
+    pub(crate) fn count_bytea_bytes(self) -> usize {
+        let lengths = (0..self.field_count()).map(|slot| match self.read_cell(slot) {
+            RowCell::Bytes(bytes) => bytes.len(),
+            _ => 0,
+        });
+        lengths.sum()
+    }
+
     /// The number of slots.
     #[inline]
     pub fn field_count(self) -> usize {
@@ -175,6 +187,7 @@ impl<'a> RowView<'a> {
             TAG_TIMESTAMP => RowCell::Timestamp(read_integer(bytes)),
             TAG_TIMESTAMP_TZ => RowCell::TimestampTz(read_integer(bytes)),
             TAG_TEXT => RowCell::Text(bytes),
+            TAG_BYTES => RowCell::Bytes(bytes),
             _ => RowCell::Json(bytes),
         }
     }
@@ -244,6 +257,7 @@ impl<'n> RowPacker<'n> {
             RowCell::TimestampTz(micros) => self.push_integer(name, TAG_TIMESTAMP_TZ, micros),
             RowCell::Text(text) => self.push_bytes(name, TAG_TEXT, text),
             RowCell::Json(json) => self.push_bytes(name, TAG_JSON, json),
+            RowCell::Bytes(bytes) => self.push_bytes(name, TAG_BYTES, bytes),
         }
     }
 
@@ -336,6 +350,8 @@ mod tests {
     fn the_stored_format_is_stable() {
         let row = pack(&[RowCell::Int(-2), RowCell::Null, RowCell::Text(b"hi")]);
         assert_eq!(&row.0[..], b"\x82\0\0\0\x03\0\x01\x03hi\x01a\x01b\x01c\x03\x08\0\x08\x08\x0a");
+        let row = pack(&[RowCell::Bytes(b"\0\xff")]);
+        assert_eq!(&row.0[4..], b"\x01\0\x01\0\xff\x01a\x0a\x09");
     }
 
     #[test]

@@ -17,6 +17,8 @@ const DATE_BYTES: usize = "2026-01-02".len();
 const WHOLE_SECOND_BYTES: usize = "2026-01-02T03:04:05".len();
 const FRACTION_DIGITS: usize = 6;
 const QUOTES_BYTES: usize = 2;
+/// The start of the JSON of a `bytea` value, whose backslash is escaped.
+pub(crate) const BYTEA_JSON_PREFIX: &[u8] = br#""\\x"#;
 
 /// The value of a field. Equal cells have equal JSON. The reverse is not true, because any value
 /// can also be stored as a `Json` cell.
@@ -40,6 +42,9 @@ pub enum RowCell<'a> {
     Text(&'a [u8]),
     /// Any value as JSON.
     Json(&'a [u8]),
+    /// A `bytea` value, whose string is `\x` and lowercase hexadecimal digits. It is stored only
+    /// from feature level 12.
+    Bytes(&'a [u8]),
 }
 
 /// A UUID, date or timestamp as ASCII.
@@ -67,6 +72,13 @@ impl RowCell<'_> {
             Self::TimestampTz(micros) => FormattedCell::from_utc(micros).write_json(out),
             Self::Text(text) => write_utf8(text, out),
             Self::Json(json) => out.extend_from_slice(json),
+            Self::Bytes(bytes) => {
+                out.extend_from_slice(BYTEA_JSON_PREFIX);
+                let start = out.len();
+                out.resize(start + 2 * bytes.len(), 0);
+                hex::encode_to_slice(bytes, &mut out[start..]).expect("a byte has two digits");
+                out.push(b'"');
+            }
         }
     }
 
@@ -83,6 +95,7 @@ impl RowCell<'_> {
             Self::TimestampTz(micros) => QUOTES_BYTES + measure_timestamp(micros) + "Z".len(),
             Self::Text(text) => measure_string(text),
             Self::Json(json) => json.len(),
+            Self::Bytes(bytes) => BYTEA_JSON_PREFIX.len() + 2 * bytes.len() + "\"".len(),
         }
     }
 }

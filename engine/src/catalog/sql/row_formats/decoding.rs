@@ -72,7 +72,7 @@ impl CellDecoder {
         if !self.decode_directly(cell, &table.table.definition.columns[at].column_type, target) {
             convert_cell(cell, &mut self.stored)?;
             *target = convert_value(table, at, &self.stored, charge)?;
-        } else if let RowCell::Text(bytes) | RowCell::Json(bytes) = cell
+        } else if let RowCell::Text(bytes) | RowCell::Json(bytes) | RowCell::Bytes(bytes) = cell
             && bytes.len() > PREPAID_VALUE_BYTES_MAX
         {
             charge(bytes.len()).ok()?;
@@ -100,6 +100,7 @@ impl CellDecoder {
             (RowCell::Date(days), SqlType::Date) => SqlValue::Date(days),
             (RowCell::Timestamp(micros), SqlType::Timestamp) => SqlValue::Timestamp(micros),
             (RowCell::TimestampTz(micros), SqlType::TimestampTz) => SqlValue::TimestampTz(micros),
+            (RowCell::Bytes(bytes), SqlType::Bytea) => SqlValue::Bytes(bytes.into()),
             _ => return false,
         };
         *target = value;

@@ -9,12 +9,13 @@ mod decoding;
 mod json;
 mod packed;
 
-use aerodb_proto::NewDocument;
+use aerodb_proto::{FEATURE_LEVEL_12, NewDocument};
 use smallvec::SmallVec;
 
 pub(crate) use self::decoding::{CellDecoder, convert_value};
 use self::json::MemberLocator;
 use self::packed::SlotLocator;
+pub(crate) use self::packed::count_string_bytes;
 use super::tables::{MappedTable, TableKind};
 use crate::document::json::MemberNames;
 use crate::storage::state::body::{BodyView, RecordBody, RowStamp};
@@ -26,7 +27,23 @@ use crate::storage::state::row_cell::RowCell;
 pub(crate) enum RowFormat {
     Json,
     /// A row that cannot be packed, because a name needs JSON escapes, is still written as JSON.
-    Packed,
+    Packed(ByteaForm),
+}
+
+/// How a packed row stores the values of `bytea` columns. Both forms have the same JSON.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ByteaForm {
+    /// As a string of hexadecimal digits, which every release can read.
+    Hexadecimal,
+    /// As a `Bytes` cell.
+    Bytes,
+}
+
+impl ByteaForm {
+    /// The form that a cluster writes at `feature_level`.
+    pub(crate) fn at_level(feature_level: u32) -> Self {
+        if feature_level >= FEATURE_LEVEL_12 { Self::Bytes } else { Self::Hexadecimal }
+    }
 }
 
 /// The ID and the fields of a stored row.
@@ -108,8 +125,8 @@ impl MappedTable {
         stamp: RowStamp,
         format: RowFormat,
     ) -> RecordBody {
-        if format == RowFormat::Packed
-            && let Some(row) = self.pack_document(document)
+        if let RowFormat::Packed(bytea_form) = format
+            && let Some(row) = self.pack_document(document, bytea_form)
         {
             return RecordBody::packed(&document.id, stamp, row);
         }

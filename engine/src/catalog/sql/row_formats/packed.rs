@@ -6,7 +6,7 @@
 use aerodb_proto::NewDocument;
 use aerodb_sql::{JsonValue, SqlResult, SqlType, SqlValue, ValueDecoder};
 
-use super::StoredCells;
+use super::{ByteaForm, StoredCells};
 use crate::base::json_string::{needs_escapes, write_string};
 use crate::base::limits::Limits;
 use crate::catalog::sql::tables::{ID_FIELD, MappedTable};
@@ -15,7 +15,9 @@ use crate::document::json::{self, Value, convert_cell};
 use crate::document::sql_values::{StoredForm, is_short_decimal};
 use crate::storage::state::body::RecordBody;
 use crate::storage::state::packed_row::{PackedRow, RowPacker, RowView};
-use crate::storage::state::row_cell::{CELL_DAYS, CELL_MICROS, RowCell, write_decimal};
+use crate::storage::state::row_cell::{
+    BYTEA_JSON_PREFIX, CELL_DAYS, CELL_MICROS, RowCell, write_decimal,
+};
 
 /// The most decimal places that the fast path for decimals handles. With more, the JSON of a small
 /// float has an exponent.
@@ -66,6 +68,7 @@ impl MappedTable {
         id: &str,
         values: &mut [SqlValue],
         old: Option<&RecordBody>,
+        bytea_form: ByteaForm,
         limits: &Limits,
     ) -> SqlResult<Option<PackedRow>> {
         let string_bytes: usize = values.iter().map(count_string_bytes).sum();
@@ -89,7 +92,14 @@ impl MappedTable {
         let mut first_missing = 0;
         for (slot, &(name, cell)) in old.iter().flat_map(|old| &old.fields).enumerate() {
             let Some(at) = self.find_stored_column(name, slot) else { return Ok(None) };
-            if !self.pack_column(&mut packer, at, &mut values[at], Some(cell), limits)? {
+            if !self.pack_column(
+                &mut packer,
+                at,
+                &mut values[at],
+                Some(cell),
+                bytea_form,
+                limits,
+            )? {
                 return Ok(None);
             }
             // The ID column is not stored as a field, so it does not count as missing.
@@ -103,11 +113,15 @@ impl MappedTable {
             // An absent field stays absent while it is `NULL`.
             let is_skipped = storage.field == ID_FIELD
                 || old.is_some_and(|old| value.is_null() || old.has_field(&storage.field));
-            if !is_skipped && !self.pack_column(&mut packer, at, value, None, limits)? {
+            if !is_skipped && !self.pack_column(&mut packer, at, value, None, bytea_form, limits)? {
                 return Ok(None);
             }
         }
-        let fits = |row: &PackedRow| row.view().measure_json(u64::MAX) <= limits.document_bytes_max;
+        let fits = |row: &PackedRow| {
+            let json_bytes = row.view().measure_json(u64::MAX);
+            json_bytes <= limits.document_bytes_max
+                || json_bytes - row.view().count_bytea_bytes() <= limits.document_bytes_max
+        };
         Ok(packer.finish().filter(fits))
     }
 
@@ -119,6 +133,7 @@ impl MappedTable {
         at: usize,
         value: &mut SqlValue,
         old: Option<RowCell<'_>>,
+        bytea_form: ByteaForm,
         limits: &Limits,
     ) -> SqlResult<bool> {
         if self.is_vacated(at, value) {
@@ -128,7 +143,7 @@ impl MappedTable {
         if check_field(field, &Value::Null).is_err() {
             return Ok(false);
         }
-        if let Some(cell) = self.to_native_cell(at, value) {
+        if let Some(cell) = self.to_native_cell(at, value, bytea_form) {
             packer.push(field.as_bytes(), cell);
             return Ok(true);
         }
@@ -182,7 +197,12 @@ impl MappedTable {
 
     /// Returns the cell that stores `value` as [`Self::write_column`] would, or `None` if the value
     /// must be converted first.
-    fn to_native_cell<'v>(&self, at: usize, value: &'v SqlValue) -> Option<RowCell<'v>> {
+    fn to_native_cell<'v>(
+        &self,
+        at: usize,
+        value: &'v SqlValue,
+        bytea_form: ByteaForm,
+    ) -> Option<RowCell<'v>> {
         Some(match value {
             SqlValue::Null => RowCell::Null,
             SqlValue::Text(text) => RowCell::Text(text.as_bytes()),
@@ -192,6 +212,7 @@ impl MappedTable {
             SqlValue::Structured(structured) if value.check_storable().is_ok() => {
                 RowCell::Text(structured.as_str().as_bytes())
             }
+            SqlValue::Bytes(bytes) if bytea_form == ByteaForm::Bytes => RowCell::Bytes(bytes),
             SqlValue::Bool(value) => RowCell::Bool(*value),
             SqlValue::Int(number) => RowCell::Int(*number),
             SqlValue::Date(days) if CELL_DAYS.contains(days) => RowCell::Date(*days),
@@ -204,7 +225,11 @@ impl MappedTable {
     }
 
     /// Packs a validated document without changing its JSON. Returns `None` if it must stay JSON.
-    pub(crate) fn pack_document(&self, document: &NewDocument) -> Option<PackedRow> {
+    pub(crate) fn pack_document(
+        &self,
+        document: &NewDocument,
+        bytea_form: ByteaForm,
+    ) -> Option<PackedRow> {
         if !self.has_typed_rows() {
             return None;
         }
@@ -220,8 +245,8 @@ impl MappedTable {
             };
             let columns = &self.table.definition.columns;
             if let Some(at) = self.find_stored_column(name.as_bytes(), slot)
-                && decoder.decode_json(json, &columns[at].column_type, &mut value)
-                && let Some(native) = self.to_native_cell(at, &value)
+                && decode_member(&mut decoder, json, &columns[at].column_type, &mut value)
+                && let Some(native) = self.to_native_cell(at, &value, bytea_form)
             {
                 // Use the typed cell only if it reproduces the JSON exactly. The decoder also
                 // accepts other formats, such as `+00:00`.
@@ -235,6 +260,23 @@ impl MappedTable {
         }
         packer.finish()
     }
+}
+
+/// Like [`ValueDecoder::decode_json`], but also decodes `bytea`.
+fn decode_member(
+    decoder: &mut ValueDecoder,
+    json: &[u8],
+    column_type: &SqlType,
+    target: &mut SqlValue,
+) -> bool {
+    if *column_type == SqlType::Bytea
+        && let Some([digits @ .., b'"']) = json.strip_prefix(BYTEA_JSON_PREFIX)
+        && let Ok(bytes) = hex::decode(digits)
+    {
+        *target = SqlValue::Bytes(bytes.into());
+        return true;
+    }
+    decoder.decode_json(json, column_type, target)
 }
 
 /// Appends the stored form of `json`. Returns `None` if it has more than `depth_max` levels, or a
@@ -271,9 +313,10 @@ fn write_simple_json(json: &JsonValue, depth_max: usize, out: &mut Vec<u8>) -> O
 }
 
 /// A lower bound of the stored size of `value`.
-fn count_string_bytes(value: &SqlValue) -> usize {
+pub(crate) fn count_string_bytes(value: &SqlValue) -> usize {
     match value {
         SqlValue::Text(text) => text.len(),
+        SqlValue::Bytes(bytes) => bytes.len(),
         other => other.count_nested_string_bytes(),
     }
 }

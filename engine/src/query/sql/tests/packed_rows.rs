@@ -3,7 +3,8 @@
 
 use aerodb_proto::command::Op;
 use aerodb_proto::{
-    Collection, ColumnChange, NewDocument, SqlCompositeType, SqlDefinitions, SqlDomain, SqlEnum,
+    Collection, ColumnChange, FEATURE_LEVEL_12, NewDocument, RaiseFeatureLevel, SqlCompositeType,
+    SqlDefinitions, SqlDomain, SqlEnum,
 };
 use aerodb_sql::SqlValue;
 
@@ -12,6 +13,7 @@ use super::{accept, define, query, restore_row, statement, table};
 use crate::base::limits::Limits;
 use crate::catalog::column_changes::{DroppedValues, upgrade_body};
 use crate::catalog::field_access::FieldAccess;
+use crate::catalog::sql::row_formats::ByteaForm;
 use crate::catalog::sql::{CONVERTED_COLUMN, MappedTable};
 use crate::document::body;
 use crate::document::json::MemberNames;
@@ -45,7 +47,7 @@ const SAMPLES: &[(&str, &[&str])] = &[
     ("varchar(3)", &["äöü"]),
     ("char(3)", &["a"]),
     ("citext", &["Ab"]),
-    ("bytea", &[r"\x00ff"]),
+    ("bytea", &[r"\x", r"\x00ff", r"\x225c"]),
     ("uuid", &["0123ABCD-0000-4000-8000-00000000000a"]),
     ("date", &["0001-01-01", "1970-01-01", "9999-12-31", "-infinity"]),
     ("time", &["03:04:05.6"]),
@@ -112,7 +114,8 @@ fn use_plain_id(json: &[u8]) -> Vec<u8> {
 /// Packs a document with the JSON `fields`, and checks that it reads like the original.
 fn pack_fields(table: &MappedTable, fields: &'static str) -> RecordBody {
     let document = NewDocument { id: ID.to_owned(), fields: fields.into() };
-    let packed = RecordBody::packed(ID, STAMP, table.pack_document(&document).unwrap());
+    let row = table.pack_document(&document, ByteaForm::Bytes).unwrap();
+    let packed = RecordBody::packed(ID, STAMP, row);
     assert_reads_as(table, &packed, &render(&document));
     packed
 }
@@ -147,11 +150,13 @@ fn write_row(table: &MappedTable, values: &[SqlValue], old: Option<&RecordBody>)
     let mut expected = values.to_vec();
     let fields = table.write_fields(&mut expected, old.map(|old| &old[..])).unwrap();
     let document = table.prepare_document(ID, &fields, &limits).unwrap();
-    let converted = RecordBody::packed(ID, STAMP, table.pack_document(&document).unwrap());
+    let row = table.pack_document(&document, ByteaForm::Bytes).unwrap();
+    let converted = RecordBody::packed(ID, STAMP, row);
     assert_reads_as(table, &converted, &render(&document));
 
     let mut rounded = values.to_vec();
-    let Some(row) = table.pack_row(ID, &mut rounded, old, &limits).unwrap() else {
+    let Some(row) = table.pack_row(ID, &mut rounded, old, ByteaForm::Bytes, &limits).unwrap()
+    else {
         assert!(fields.has_verbatim(), "{fields} must be packed directly");
         return converted;
     };
@@ -159,10 +164,13 @@ fn write_row(table: &MappedTable, values: &[SqlValue], old: Option<&RecordBody>)
     let packed = RecordBody::packed(ID, STAMP, row);
     assert_reads_as(table, &packed, &render(&document));
 
-    // The format of the old version makes no difference.
+    // The format of the old version makes no difference, and neither does the form of `bytea`.
     let old = old.map(|old| RecordBody::from(use_plain_id(old)));
-    let row = table.pack_row(ID, &mut values.to_vec(), old.as_ref(), &limits).unwrap().unwrap();
-    assert_reads_as(table, &RecordBody::packed(ID, STAMP, row), &render(&document));
+    for bytea_form in [ByteaForm::Hexadecimal, ByteaForm::Bytes] {
+        let row = table.pack_row(ID, &mut values.to_vec(), old.as_ref(), bytea_form, &limits);
+        let body = RecordBody::packed(ID, STAMP, row.unwrap().unwrap());
+        assert_reads_as(table, &body, &render(&document));
+    }
     packed
 }
 
@@ -236,7 +244,8 @@ fn pack_row_declines_unknown_fields_and_rows_over_limits() {
         (None, Limits { json_depth_max: 2, ..Limits::default() }),
         (None, Limits { document_bytes_max: 100, ..Limits::default() }),
     ] {
-        assert_eq!(mapped.pack_row(ID, &mut values, old, &limits).unwrap(), None);
+        let row = mapped.pack_row(ID, &mut values, old, ByteaForm::Bytes, &limits);
+        assert_eq!(row.unwrap(), None);
     }
 }
 
@@ -310,4 +319,45 @@ fn restores_write_packed_rows() {
     leader.restore(10);
     assert!(is_packed(&leader));
     assert_eq!(query(&leader, "select id, n from t"), r#"[["a",1]]"#);
+}
+
+#[test]
+fn bytea_is_stored_as_bytes_from_level_12() {
+    let mut leader = TestLeader::at_level(11);
+    accept(&mut leader, &create("t"));
+    define(&mut leader, None, &[("t", table(&[("id", "text"), ("b", "bytea")], &["id"]))]);
+    let run_sql = |source: &str| command(Op::RunSql(statement(source)));
+    let check = |leader: &TestLeader, id: &str, expected: RowCell<'_>| {
+        let view = leader.node.view();
+        let collection = view.collection("t").unwrap();
+        let row = view.get_as::<RecordBody>(&collection, id, None).unwrap().unwrap();
+        let BodyView::Packed(packed) = row.body.view() else { panic!("{id} is not packed") };
+        assert_eq!(packed.row.find("b"), Some(expected), "{id}");
+    };
+
+    accept(&mut leader, &run_sql(r"insert into t values ('old', '\x01'), ('updated', '\x02')"));
+    accept(&mut leader, &restore_row("t", "restored", r#""b":"\\x03""#));
+    check(&leader, "old", RowCell::Text(br"\x01"));
+    check(&leader, "restored", RowCell::Json(br#""\\x03""#));
+
+    let raise = RaiseFeatureLevel { feature_level: FEATURE_LEVEL_12 };
+    accept(&mut leader, &command(Op::RaiseFeatureLevel(raise)));
+    accept(&mut leader, &run_sql(r"update t set b = '\x04' where id = 'updated'"));
+    accept(&mut leader, &restore_row("t", "restored", r#""b":"\\x05""#));
+    check(&leader, "old", RowCell::Text(br"\x01"));
+    check(&leader, "updated", RowCell::Bytes(&[4]));
+    check(&leader, "restored", RowCell::Bytes(&[5]));
+    assert_eq!(
+        query(&leader, "select encode(b, 'hex') from t order by b"),
+        r#"[["01"],["04"],["05"]]"#
+    );
+}
+
+#[test]
+fn bytea_in_another_spelling_keeps_its_json() {
+    let mapped = map(Some(table(&[("a", "bytea")], &[])));
+    for fields in [r#"{"a":"\\xAB"}"#, r#"{"a":"\\xab cd"}"#, r#"{"a":"ab"}"#] {
+        let packed = pack_fields(&mapped, fields);
+        assert_eq!(packed.measure_for_limit(), packed.len());
+    }
 }

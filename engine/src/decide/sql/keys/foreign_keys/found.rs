@@ -26,8 +26,8 @@ struct FoundKey {
 
 impl FoundKey {
     /// Reads the value of `key` from the new version of the row. Returns `None` if it cannot be
-    /// cached: the row is not packed, a column is not an integer, UUID or string, or the value is
-    /// too long.
+    /// cached: the row is not packed, a column is not an integer, UUID, string or `bytea`, or the
+    /// value is too long.
     fn read(change: &DocumentChange, key: &ForeignKey) -> Option<Self> {
         let BodyView::Packed(packed) = change.new.as_ref()?.record.body.view() else { return None };
         let mut value = [0; VALUE_BYTES_MAX];
@@ -41,6 +41,7 @@ impl FoundKey {
                 RowCell::Int(number) => append(1, &number.to_le_bytes())?,
                 RowCell::Uuid(bytes) => append(2, &bytes)?,
                 RowCell::Text(text) => append(3, text)?,
+                RowCell::Bytes(bytes) => append(4, bytes)?,
                 _ => return None,
             }
         }

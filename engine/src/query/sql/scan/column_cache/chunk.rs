@@ -19,6 +19,7 @@ const TAG_INT: u8 = 6;
 const TAG_DATE: u8 = 7;
 const TAG_TIMESTAMP: u8 = 8;
 const TAG_TIMESTAMP_TZ: u8 = 9;
+const TAG_BYTES: u8 = 10;
 
 /// Consecutive rows of a table.
 pub(super) struct RowGroup {
@@ -195,6 +196,7 @@ impl TaggedCells {
             RowCell::Uuid(uuid) => self.append(TAG_UUID, &uuid),
             RowCell::Text(text) => self.append(TAG_TEXT, text),
             RowCell::Json(json) => self.append(TAG_JSON, json),
+            RowCell::Bytes(bytes) => self.append(TAG_BYTES, bytes),
             RowCell::Int(number) => self.append(TAG_INT, &number.to_le_bytes()),
             RowCell::Date(days) => self.append(TAG_DATE, &days.to_le_bytes()),
             RowCell::Timestamp(micros) => self.append(TAG_TIMESTAMP, &micros.to_le_bytes()),
@@ -225,6 +227,7 @@ impl TaggedCells {
             TAG_UUID => RowCell::Uuid(content.try_into().expect("the cell is a UUID")),
             TAG_TEXT => RowCell::Text(content),
             TAG_JSON => RowCell::Json(content),
+            TAG_BYTES => RowCell::Bytes(content),
             TAG_INT => RowCell::Int(read_number()),
             TAG_DATE => RowCell::Date(read_number()),
             TAG_TIMESTAMP => RowCell::Timestamp(read_number()),
@@ -271,6 +274,7 @@ mod tests {
             Some(RowCell::Uuid([7; 16])),
             Some(RowCell::Text(b"1")),
             Some(RowCell::Json(b"1")),
+            Some(RowCell::Bytes(b"1")),
         ];
         for first in samples {
             for second in samples {

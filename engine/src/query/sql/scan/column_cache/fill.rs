@@ -90,7 +90,9 @@ impl CacheFill {
         for at in 0..table.columns.len() {
             let Some(chunk) = &mut self.open.columns[at] else { continue };
             match self.locator.find_cell(table, &body, at)? {
-                Some(RowCell::Text(it) | RowCell::Json(it)) if it.len() > CELL_BYTES_MAX => {
+                Some(RowCell::Text(it) | RowCell::Json(it) | RowCell::Bytes(it))
+                    if it.len() > CELL_BYTES_MAX =>
+                {
                     self.remove_column(at)?;
                 }
                 cell => chunk.cells.push(cell),

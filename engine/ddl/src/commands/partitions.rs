@@ -196,13 +196,44 @@ impl DefinitionReader {
             } else {
                 cursor.eat("add");
             }
-            if cursor.eat_any(&["primary key", "unique"]).is_none() {
+            let Some(kind) = cursor.eat_any(&["primary key", "unique"]) else {
                 return Err(start.refuse_next(USE_PARENT));
-            }
+            };
             let columns = cursor.read_group(StatementCursor::read_name)?;
+            if kind == "primary key" {
+                for column in &columns {
+                    self.require_not_null(&parent, &key, column)?;
+                }
+            }
             self.edit_partitioning(&parent)?.unique_keys.push(columns);
         }
         Ok(true)
+    }
+
+    /// Notes that `column` is `NOT NULL` in `partition`. Only `parent` can enforce that, so
+    /// validation later requires it to have the constraint.
+    fn require_not_null(
+        &mut self,
+        parent: &FullName,
+        partition: &FullName,
+        column: &str,
+    ) -> SqlResult<()> {
+        if self.model.tables().get(parent).is_some_and(|table| table.is_not_null(column)) {
+            return Ok(());
+        }
+        if self.is_strict() {
+            self.edit_partitioning(parent)?.not_null_columns.push(column.to_owned());
+        } else {
+            // Earlier releases accepted this, so existing project files must stay valid.
+            let message = format!(
+                "NOT NULL on column \"{column}\" of partition {} is not enforced unless table {} \
+                 has it too",
+                describe_key(partition),
+                describe_key(parent)
+            );
+            self.notify("warning", message);
+        }
+        Ok(())
     }
 
     /// Adds, validates or drops a foreign key of `partition`, and returns whether the next action
@@ -296,6 +327,9 @@ impl DefinitionReader {
         }
         self.apply_plain(&format!("drop table {}", quote_key(&key)))?;
         self.edit_partitioning(parent)?.unique_keys.extend(keys);
+        for column in former.columns.iter().filter(|column| column.is_not_null) {
+            self.require_not_null(parent, &key, &column.name)?;
+        }
         self.add_partition(cursor, parent, key.clone())?;
         self.keep_attached_parts(parent, &key, &former);
         Ok(())

@@ -1,5 +1,6 @@
 //! Validates partitioned tables. All partitions share one collection, so a partition cannot be
-//! dropped alone or have a unique key of its own. As in PostgreSQL, bounds must not overlap.
+//! dropped alone or have its own unique key or `NOT NULL`. As in PostgreSQL, bounds must not
+//! overlap.
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::base::sqlstate;
@@ -27,8 +28,13 @@ impl ModelTable {
         self.is_new && self.stored_key.is_none()
     }
 
+    /// Whether the table has this column, with a `NOT NULL` constraint.
+    pub(crate) fn is_not_null(&self, column: &str) -> bool {
+        self.find_column(column).is_some_and(|it| it.is_not_null)
+    }
+
     /// Refuses a script that drops a partition but keeps its stored table, or that gives a
-    /// partition a unique key which the whole table lacks.
+    /// partition a unique key or a `NOT NULL` which the whole table lacks.
     pub(super) fn check_partitions(&self) -> SqlResult<()> {
         let Some(partitioning) = &self.partitioning else { return Ok(()) };
         if partitioning.has_dropped && !self.is_unstored() {
@@ -37,6 +43,12 @@ impl ModelTable {
         }
         if partitioning.unique_keys.iter().any(|columns| !is_unique(self, columns)) {
             return Err(refuse("a unique key of only one partition", USE_PARENT));
+        }
+        if let Some(column) = partitioning.not_null_columns.iter().find(|it| !self.is_not_null(it))
+        {
+            let what = format!("NOT NULL on column \"{column}\" of only one partition");
+            let hint = "Set it on the partitioned table too, or remove it from the partition.";
+            return Err(refuse(&what, hint));
         }
         Ok(())
     }

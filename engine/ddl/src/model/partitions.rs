@@ -22,6 +22,9 @@ pub(crate) struct TablePartitioning {
     /// The unique keys that the statements being planned declare on single partitions. By the last
     /// statement, the whole table must have them too.
     pub(crate) unique_keys: Vec<Vec<String>>,
+    /// Like `unique_keys`, for the columns that they make `NOT NULL` in a partition while the whole
+    /// table accepts nulls.
+    pub(crate) not_null_columns: Vec<String>,
     /// Whether the statements being planned drop a partition.
     pub(crate) has_dropped: bool,
     /// The partitions that the statements being planned add, whose bounds must be validated.

@@ -360,8 +360,15 @@ fn decode_index_key(record: SqlIndexKey) -> SqlResult<IndexKey> {
 }
 
 pub(crate) fn encode_partitioning(partitioning: &TablePartitioning) -> SqlPartitioning {
-    let TablePartitioning { method, key, bounds, unique_keys: _, has_dropped: _, added: _ } =
-        partitioning.clone();
+    let TablePartitioning {
+        method,
+        key,
+        bounds,
+        unique_keys: _,
+        not_null_columns: _,
+        has_dropped: _,
+        added: _,
+    } = partitioning.clone();
     let partitions = bounds.into_iter().map(|(name, bound)| {
         let condition = bound.render_tests(&key).join(" or ");
         let bound = match bound {
@@ -398,6 +405,7 @@ fn decode_partitioning(record: &SqlPartitioning) -> SqlResult<TablePartitioning>
         key,
         bounds,
         unique_keys: Vec::new(),
+        not_null_columns: Vec::new(),
         has_dropped: false,
         added: Vec::new(),
     })

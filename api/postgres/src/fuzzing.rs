@@ -4,14 +4,13 @@ use aerodb_sql::syntax::commands::protocol_commands::ProtocolCommand;
 use aerodb_sql::value::wire::copy::{CopyDirection, CopyFormat, CopyReader, CopyRow};
 use aerodb_sql::{RowType, SqlResult, SqlType};
 
-use crate::limits::MESSAGE_BYTES_MAX;
 use crate::wire::messages::{MessageFrame, StartupMessage, tag};
 
 /// Reads `data` as each kind of message, as a command, as `COPY` data and as a value of each type.
 pub fn fuzz_protocol(data: &[u8]) {
     let _ = StartupMessage::decode(data);
     for tag in tag::ALL {
-        let _ = MessageFrame { tag, body: data.into() }.decode();
+        let _ = MessageFrame { tag, body: data.into(), refusal: None }.decode();
     }
     let _ = ProtocolCommand::parse(&String::from_utf8_lossy(data));
     for options in ["", "csv header", "csv escape '\\'", "binary"] {
@@ -31,13 +30,13 @@ fn read_copy_data(
     let Ok(ProtocolCommand::CopyFrom { options, .. }) = command else { panic!("{command:?}") };
     let row_type = RowType::new(["a", "b"].map(|name| (name.to_owned(), SqlType::Text)).into())?;
     let format = CopyFormat::new(&options, &row_type, CopyDirection::FromClient)?;
-    let mut reader = CopyReader::new(format, MESSAGE_BYTES_MAX);
+    let mut reader = CopyReader::new(format);
     let mut messages = data.chunks(message_bytes);
     let mut fields = Vec::new();
     let mut row = CopyRow::default();
     while !reader.is_complete() {
         match messages.next() {
-            Some(message) => reader.push(message)?,
+            Some(message) => reader.push(message),
             None => reader.mark_complete(),
         }
         while reader.read_row(&mut row)? {

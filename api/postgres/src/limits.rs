@@ -11,10 +11,9 @@ pub(crate) const NODE_CONNECTIONS: NodeCapacity =
 pub(crate) const STARTUP_TIME_MAX: Duration = Duration::from_secs(15);
 /// The part of [`STARTUP_TIME_MAX`] in which a new connection retries to reach a leader.
 pub(crate) const STARTUP_LEADER_WAIT_MAX: Duration = Duration::from_secs(9);
-/// The maximum size of a message before authentication.
+/// The maximum size of a message before authentication. Later ones count against
+/// [`CONNECTION_MEMORY_BYTES_MAX`].
 pub(crate) const STARTUP_MESSAGE_BYTES_MAX: usize = 10_000;
-/// The maximum size of a message, and of a row of `COPY FROM`.
-pub(crate) const MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// The maximum size of a result in memory. A larger result goes to a temporary file.
 pub(crate) const SPOOL_MEMORY_BYTES_MAX: usize = 1 << 20;
 /// How far a query computes rows ahead of its client.

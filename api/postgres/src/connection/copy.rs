@@ -25,9 +25,8 @@ use super::execution::{StatementInput, watch_disconnect};
 use super::portals::ClientPortal;
 use super::sink::{RowDelivery, RowOutput, SpoolingSink};
 use super::statements::ClientStatement;
-use super::{ClientConnection, ExchangePhase, build_cancellation_error};
+use super::{ClientConnection, ExchangePhase, build_cancellation_error, convert_input};
 use crate::activity::ActivityEntry;
-use crate::limits::MESSAGE_BYTES_MAX;
 use crate::wire::errors::{ConnectionError, ConnectionResult, report_violation};
 use crate::wire::messages::ClientMessage;
 use crate::wire::rows::{FormatList, ResultColumns};
@@ -35,6 +34,8 @@ use crate::wire::transport::ClientTransport;
 
 /// The size of the packed rows at which a batch of `COPY FROM` ends.
 const BATCH_BYTES: usize = 1 << 20;
+/// Undecoded data is charged in units of this size, so that most messages change no shared counter.
+const READER_UNIT_BYTES: usize = 256 << 10;
 
 fn quote_table(table: &CopiedTable) -> String {
     let parts = table.name.schema.iter().chain([&table.name.name]);
@@ -124,7 +125,7 @@ impl ClientConnection<'_> {
             codes.len() as i16,
             codes,
         ));
-        Ok(CopyDecoder::new(format, row_type, self.build_decoder(), MESSAGE_BYTES_MAX))
+        Ok(CopyDecoder::new(format, row_type, self.build_decoder()))
     }
 
     /// Runs `COPY .. FROM STDIN`, and returns the number of rows inserted.
@@ -145,8 +146,6 @@ impl ClientConnection<'_> {
         let Some(directory) = self.storage.copy_directory.clone() else {
             return Err(self.session.refuse_write("COPY FROM").into());
         };
-        // Reserve memory for the reader's buffer.
-        let _reader_memory = self.storage.memory.lease(MESSAGE_BYTES_MAX)?;
 
         // The columns are named, because the table can change while the rows arrive.
         let insert =
@@ -165,6 +164,7 @@ impl ClientConnection<'_> {
             decoder,
             rows: &rows,
             memory: self.storage.memory.open_lease(),
+            reader_memory: self.storage.memory.open_lease(),
         };
         let mut has_more = receiver.receive_batch().await?;
 
@@ -221,6 +221,8 @@ struct RowReceiver<'a> {
     rows: &'a CopyRows,
     /// Covers `rows` and the current batch.
     memory: QuotaLease,
+    /// Covers the data in `decoder`, and so limits the size of a row.
+    reader_memory: QuotaLease,
 }
 
 impl RowReceiver<'_> {
@@ -232,7 +234,9 @@ impl RowReceiver<'_> {
         while has_more && batch.as_bytes().len() < BATCH_BYTES {
             if self.decoder.read_row()? {
                 let earlier_bytes = batch.as_bytes().len();
-                self.decoder.pack_row(&mut batch)?;
+                convert_input(self.decoder.count_row_bytes(), || {
+                    self.decoder.pack_row(&mut batch)
+                })?;
                 self.memory.grow(batch.as_bytes().len() - earlier_bytes)?;
             } else {
                 self.entry.set_rows_received(self.decoder.row_count());
@@ -268,7 +272,13 @@ impl RowReceiver<'_> {
             error = self.limits.wait_for_timeout() => return Err(ConnectionError::Fatal(error)),
         };
         match frame.decode()? {
-            ClientMessage::CopyData(data) => self.decoder.reader.push(&data)?,
+            ClientMessage::CopyData(data) => {
+                self.decoder.reader.push(&data);
+                // The reader's copy replaces the message.
+                self.transport.release_message();
+                let bytes = self.decoder.reader.count_buffered_bytes();
+                self.reader_memory.resize(bytes.next_multiple_of(READER_UNIT_BYTES))?;
+            }
             ClientMessage::CopyDone => self.decoder.reader.mark_complete(),
             ClientMessage::CopyFail(reason) => {
                 let message = format!("COPY from stdin failed: {reason}");

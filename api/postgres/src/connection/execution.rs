@@ -71,7 +71,7 @@ impl ClientConnection<'_> {
         self.statements.remove("");
         self.portals.remove("");
         self.entry.begin_statement(text, self.state.now_ms());
-        let sources = self.session.parse(text).await?;
+        let sources = self.split_query(text).await?;
         let mut statements = Vec::with_capacity(sources.len());
         let mut memory =
             (text.len() > FREE_QUERY_STRING_BYTES).then(|| self.storage.memory.open_lease());
@@ -228,6 +228,9 @@ impl ClientConnection<'_> {
         if !source.can_run_after_failure() && self.session.status() != TransactionStatus::Failed {
             self.portals.values().try_for_each(ClientPortal::check_local_effects)?;
         }
+        let has_large_plan = statement.plan_bytes > 0;
+        let _memory =
+            has_large_plan.then(|| self.storage.memory.lease(statement.plan_bytes)).transpose()?;
         let run = StatementRun {
             statement: source,
             copy: None,

@@ -32,6 +32,7 @@ use pgwire::messages::response::{
     NotificationResponse, ReadyForQuery, TransactionStatus as ReadyStatus,
 };
 use pgwire::messages::startup::{BackendKeyData, ParameterStatus, SecretKey};
+use tokio::task::block_in_place;
 use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -44,6 +45,9 @@ use crate::wire::errors::{ConnectionError, ConnectionResult, build_error, build_
 use crate::wire::messages::{ClientMessage, MessageFrame, MessageTarget, tag};
 use crate::wire::spool::ConnectionStorage;
 use crate::wire::transport::ClientTransport;
+
+/// Larger input takes so long to convert that it would delay the runtime's other tasks.
+const INLINE_INPUT_BYTES_MAX: usize = 1 << 20;
 
 /// The result of a successful startup.
 pub(crate) struct AuthenticatedClient {
@@ -99,6 +103,11 @@ fn build_shutdown_error(cause: &str) -> ConnectionError {
 
 fn build_cancellation_error() -> ConnectionError {
     SqlError::new(sqlstate::QUERY_CANCELED, "canceling statement due to user request").into()
+}
+
+/// Runs `convert` on `bytes` of input. If that is large, other tasks first move to another thread.
+fn convert_input<T>(bytes: usize, convert: impl FnOnce() -> T) -> T {
+    if bytes > INLINE_INPUT_BYTES_MAX { block_in_place(convert) } else { convert() }
 }
 
 impl<'a> ClientConnection<'a> {

@@ -14,12 +14,12 @@ use pgwire::messages::data::NoData;
 use pgwire::messages::extendedquery::{Bind, BindComplete, Execute, PortalSuspended};
 use pgwire::messages::response::{CommandComplete, EmptyQueryResponse};
 
-use super::ClientConnection;
 use super::execution::{StatementInput, StatementResult};
 use super::sink::{RowDelivery, RowOutput, SpoolingSink, read_packed_row};
 use super::statements::ClientStatement;
 use super::stream::{NextPiece, RowStream};
 use super::suspension::PortalSuspension;
+use super::{ClientConnection, convert_input};
 use crate::activity::ListedRow;
 use crate::wire::errors::{ConnectionResult, report_violation};
 use crate::wire::rows::{FormatList, ResultColumns};
@@ -174,7 +174,8 @@ impl ClientConnection<'_> {
         if statement.source.as_ref().is_some_and(|source| !source.can_run_after_failure()) {
             self.session.check_usable()?;
         }
-        let parameters = self.decode_parameters(&statement, &message)?;
+        let bytes = message.parameters.iter().flatten().map(|value| value.len()).sum();
+        let parameters = convert_input(bytes, || self.decode_parameters(&statement, &message))?;
         if let (Some(source), Some(description)) = (&statement.source, &statement.description)
             && self.session.has_newer_definitions(source)
         {

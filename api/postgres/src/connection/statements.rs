@@ -5,6 +5,7 @@ use std::sync::Arc;
 use aerodb_api_core::sql::wait_for_definitions;
 use aerodb_api_session::quota::QuotaLease;
 use aerodb_api_session::{DescriptionUse, SessionStatement, StatementDescription, convert_problem};
+use aerodb_sql::base::lexer::take_lexeme;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::syntax::commands::protocol_commands::ProtocolCommand;
 use aerodb_sql::value::wire::WireType;
@@ -14,9 +15,9 @@ use aerodb_sql::{
 use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{Parse, ParseComplete};
 
-use super::ClientConnection;
 use super::execution::{StatementInput, StatementResult};
 use super::sink::{RowDelivery, RowOutput, read_packed_row};
+use super::{ClientConnection, convert_input};
 use crate::activity::ListedRow;
 use crate::wire::errors::ConnectionResult;
 use crate::wire::rows::{FormatList, ResultColumns};
@@ -25,6 +26,10 @@ use crate::wire::rows::{FormatList, ResultColumns};
 const STATEMENT_BYTES: usize = 1_024;
 /// The estimated memory of a column or parameter.
 const FIELD_BYTES: usize = 192;
+/// The estimated memory of an item of a list, such as a value of `VALUES`, in a running statement.
+const LIST_ITEM_BYTES: usize = 192;
+/// A statement up to this size is charged neither while it is parsed nor for its lists.
+const SMALL_SOURCE_BYTES_MAX: usize = 256 << 10;
 /// The OIDs of `name` and `name[]`.
 const NAME_OIDS: [u32; 2] = [19, 1003];
 /// The OIDs of `"char"` and `"char"[]`.
@@ -42,6 +47,9 @@ pub(crate) struct ClientStatement {
     pub(super) description: Option<StatementDescription>,
     pub(super) parameters: Vec<StatementParameter>,
     pub(super) columns: Option<Arc<ResultColumns>>,
+    /// The estimated memory of a large statement's plan. It exists only while the statement runs,
+    /// because the plan cache does not keep it.
+    pub(super) plan_bytes: usize,
 }
 
 /// A parameter as the client sends it.
@@ -75,14 +83,25 @@ pub(super) struct StoredStatement {
     _listed: Option<ListedRow>,
 }
 
+fn estimate_plan_bytes(mut source: &str) -> usize {
+    if source.len() <= SMALL_SOURCE_BYTES_MAX {
+        return 0;
+    }
+    let lexemes = std::iter::from_fn(|| take_lexeme(&mut source));
+    LIST_ITEM_BYTES * lexemes.filter(|lexeme| lexeme.text == ",").count()
+}
+
 impl ClientStatement {
     pub(super) fn new(source: Arc<SessionStatement>) -> SqlResult<Self> {
-        let command = if source.is_for_protocol() {
-            Some(ProtocolCommand::parse(source.text())?)
-        } else {
-            None
-        };
-        Ok(Self { source: Some(source), command, ..Self::default() })
+        convert_input(source.text().len(), || {
+            let command = if source.is_for_protocol() {
+                Some(ProtocolCommand::parse(source.text())?)
+            } else {
+                None
+            };
+            let plan_bytes = estimate_plan_bytes(source.text());
+            Ok(Self { source: Some(source), command, plan_bytes, ..Self::default() })
+        })
     }
 
     pub(super) fn text(&self) -> &str {
@@ -151,9 +170,20 @@ impl ClientConnection<'_> {
         Ok((types, details))
     }
 
+    /// Splits a query string into its statements, unless the connection lacks the memory for that.
+    pub(super) async fn split_query(
+        &mut self,
+        text: &str,
+    ) -> SqlResult<Vec<Arc<SessionStatement>>> {
+        // The tokens and the statements each copy the string.
+        let is_large = text.len() > SMALL_SOURCE_BYTES_MAX;
+        let _memory = is_large.then(|| self.storage.memory.lease(2 * text.len())).transpose()?;
+        self.session.parse(text).await
+    }
+
     /// Parses a string that must contain at most one statement.
     pub(super) async fn parse_single(&mut self, text: &str) -> SqlResult<ClientStatement> {
-        let mut sources = self.session.parse(text).await?;
+        let mut sources = self.split_query(text).await?;
         if sources.len() > 1 {
             let message = "cannot insert multiple commands into a prepared statement";
             return Err(SqlError::new(sqlstate::SYNTAX_ERROR, message));

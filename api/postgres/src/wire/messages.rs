@@ -60,6 +60,8 @@ pub(crate) mod tag {
 pub(crate) struct MessageFrame {
     pub(crate) tag: u8,
     pub(crate) body: BytesMut,
+    /// Set if the body was discarded, because it did not fit into the connection's memory.
+    pub(crate) refusal: Option<SqlError>,
 }
 
 /// What `Describe` or `Close` names.
@@ -98,6 +100,9 @@ fn read_last_string(mut reader: ByteReader<'_>) -> SqlResult<String> {
 
 impl MessageFrame {
     pub(crate) fn decode(self) -> ConnectionResult<ClientMessage> {
+        if let Some(error) = self.refusal {
+            return Err(error.into());
+        }
         Ok(match self.tag {
             tag::QUERY => ClientMessage::Query(read_last_string(ByteReader(&self.body))?),
             tag::PARSE => ClientMessage::Parse(self.decode_body(2)?),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_api_session::quota::{ByteQuota, QuotaLease};
+use aerodb_sql::SqlError;
 use aerodb_sql::value::wire::ByteReader;
 use bytes::{Buf, BytesMut};
 use pgwire::messages::Message;
@@ -14,18 +15,28 @@ use tokio_rustls::TlsAcceptor;
 
 use super::errors::{ConnectionError, ConnectionResult, build_error, report_violation};
 use super::messages::{HEADER_BYTES, LENGTH_BYTES, MessageFrame, reject_tag, tag};
-use crate::limits::{MESSAGE_BYTES_MAX, STARTUP_MESSAGE_BYTES_MAX};
+use crate::limits::STARTUP_MESSAGE_BYTES_MAX;
 
 /// The least free space for a read.
 const READ_BYTES: usize = 4 << 10;
 /// Buffers up to this size are kept, and do not count against the connection's memory.
 const BUFFER_BYTES: usize = 32 << 10;
+/// The protocol's lengths are signed.
+const LENGTH_MAX: usize = i32::MAX as usize;
 /// How long a closing connection tries to deliver its last error.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(2);
 
 pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> ByteStream for S {}
+
+/// A message that does not fit into the connection's memory. It is read and discarded, so that the
+/// connection can continue with the next one.
+struct RefusedMessage {
+    tag: u8,
+    unread_bytes: usize,
+    error: SqlError,
+}
 
 pub(crate) struct ClientTransport {
     stream: Box<dyn ByteStream>,
@@ -35,6 +46,8 @@ pub(crate) struct ClientTransport {
     memory: Option<Arc<ByteQuota>>,
     /// The memory of the large message that is being read or handled.
     message_lease: Option<QuotaLease>,
+    /// The message that is being discarded.
+    refused: Option<RefusedMessage>,
     is_encrypted: bool,
 }
 
@@ -46,6 +59,7 @@ impl ClientTransport {
             output: BytesMut::new(),
             memory: None,
             message_lease: None,
+            refused: None,
             is_encrypted: false,
         }
     }
@@ -93,24 +107,21 @@ impl ClientTransport {
         Ok(())
     }
 
-    /// Reads the body of a message whose length starts at `offset`.
-    async fn read_body(&mut self, offset: usize) -> ConnectionResult<BytesMut> {
+    /// Reads the length of a message, which starts at `offset`, without consuming it.
+    async fn read_length(&mut self, offset: usize) -> ConnectionResult<usize> {
         self.fill(offset + LENGTH_BYTES).await?;
         let length = ByteReader(&self.input[offset..]).read_u32()? as usize;
-        let limit =
-            if self.memory.is_some() { MESSAGE_BYTES_MAX } else { STARTUP_MESSAGE_BYTES_MAX };
+        let limit = if self.memory.is_some() { LENGTH_MAX } else { STARTUP_MESSAGE_BYTES_MAX };
         if !(LENGTH_BYTES..=limit).contains(&length) {
             return Err(ConnectionError::Fatal(report_violation(format!(
-                "invalid message length {length}: expected {LENGTH_BYTES} to {limit} bytes \
-                 (message_bytes_max)"
+                "invalid message length {length}: expected {LENGTH_BYTES} to {limit} bytes"
             ))));
         }
-        if length > BUFFER_BYTES
-            && let Some(memory) = &self.memory
-        {
-            // Decoding copies the message.
-            self.message_lease = Some(memory.lease(2 * length).map_err(ConnectionError::Fatal)?);
-        }
+        Ok(length)
+    }
+
+    /// Reads the body of a message whose `length` starts at `offset`.
+    async fn read_body(&mut self, offset: usize, length: usize) -> ConnectionResult<BytesMut> {
         self.fill(offset + length).await?;
         self.input.advance(offset + LENGTH_BYTES);
         let body = self.input.split_to(length - LENGTH_BYTES);
@@ -123,18 +134,64 @@ impl ClientTransport {
 
     /// Reads a startup message, which has no tag before its length.
     pub(crate) async fn read_startup(&mut self) -> ConnectionResult<BytesMut> {
-        self.read_body(0).await
+        let length = self.read_length(0).await?;
+        self.read_body(0, length).await
     }
 
     /// Reads the next message. Flushes the output before it waits.
     pub(crate) async fn read_frame(&mut self) -> ConnectionResult<MessageFrame> {
-        self.message_lease = None;
-        self.fill(1).await?;
-        let tag = self.input[0];
-        if !tag::ALL.contains(&tag) {
-            return Err(reject_tag(tag));
+        self.release_message();
+        loop {
+            if let Some(frame) = self.discard_refused().await? {
+                return Ok(frame);
+            }
+            self.fill(1).await?;
+            let tag = self.input[0];
+            if !tag::ALL.contains(&tag) {
+                return Err(reject_tag(tag));
+            }
+            let length = self.read_length(1).await?;
+            if length > BUFFER_BYTES
+                && let Some(memory) = &self.memory
+            {
+                match memory.lease(length) {
+                    Ok(lease) => self.message_lease = Some(lease),
+                    Err(mut error) => {
+                        error.detail = Some(format!("The message has {length} bytes."));
+                        self.refused =
+                            Some(RefusedMessage { tag, unread_bytes: 1 + length, error });
+                        continue;
+                    }
+                }
+            }
+            return Ok(MessageFrame { tag, body: self.read_body(1, length).await?, refusal: None });
         }
-        Ok(MessageFrame { tag, body: self.read_body(1).await? })
+    }
+
+    /// Reads the rest of the refused message, if there is one, and returns it without its body.
+    async fn discard_refused(&mut self) -> ConnectionResult<Option<MessageFrame>> {
+        while let Some(refused) = &mut self.refused {
+            let count = refused.unread_bytes.min(self.input.len());
+            refused.unread_bytes -= count;
+            // A cancelled read of this message can have left a large allocation.
+            let mut rest = BytesMut::with_capacity(BUFFER_BYTES);
+            rest.extend_from_slice(&self.input[count..]);
+            self.input = rest;
+            if refused.unread_bytes == 0 {
+                break;
+            }
+            self.fill(1).await?;
+        }
+        Ok(self.refused.take().map(|RefusedMessage { tag, error, .. }| MessageFrame {
+            tag,
+            body: BytesMut::new(),
+            refusal: Some(error),
+        }))
+    }
+
+    /// Stops counting the latest message against the connection's memory.
+    pub(crate) fn release_message(&mut self) {
+        self.message_lease = None;
     }
 
     /// Whether [`Self::read_frame`] can return a message without reading from the client.

@@ -1,5 +1,5 @@
-//! Sends the leader the input that is too large for a statement's request. Parameters go ahead of
-//! it in parts, and the leader pulls the rows of `COPY FROM` while it runs.
+//! Sends the leader the input that is too large for a statement's request. Its source and
+//! parameters go ahead of it in parts, and the leader pulls the rows of `COPY FROM` while it runs.
 
 use aerodb_proto::interactive_request::Action;
 use aerodb_proto::{InteractiveRequest, RunSql, SqlConnectionCall, SqlResults};
@@ -10,7 +10,7 @@ use aerodb_sql::{SqlError, SqlResult};
 use crate::DatabaseSession;
 use crate::errors::build_hinted_error;
 
-/// The maximum size of the parameters in one request.
+/// The maximum size of the source in one request, and of the parameters.
 const PART_BYTES_MAX: usize = 2 << 20;
 /// How a leader of 0.4.0, which cannot pull rows, refuses a `COPY` that comes without them.
 const OLDER_LEADER_MESSAGE: &str = "COPY FROM STDIN here is not supported";
@@ -26,6 +26,29 @@ fn explain_older_leader(error: SqlError) -> SqlError {
 }
 
 impl DatabaseSession {
+    /// Sends all parts of `source` except the last, which remains in it.
+    pub(crate) async fn send_leading_source(&mut self, source: &mut String) -> SqlResult<()> {
+        if source.len() <= PART_BYTES_MAX {
+            return Ok(());
+        }
+        // An older leader would ignore these parts, and take the last one for the statement.
+        self.require_feature_level("A statement of more than 1 MiB")?;
+        let mut rest = source.as_str();
+        while rest.len() > PART_BYTES_MAX {
+            let (part, unsent) = rest.split_at(rest.floor_char_boundary(PART_BYTES_MAX));
+            rest = unsent;
+            let call = SqlConnectionCall { is_partial: true, ..Default::default() };
+            let request = RunSql {
+                statements: vec![part.to_owned()],
+                connection: Some(Box::new(call)),
+                ..RunSql::default()
+            };
+            Box::pin(self.run_request(Action::Run(request))).await?;
+        }
+        *source = rest.to_owned();
+        Ok(())
+    }
+
     /// Sends all parts of the parameters except the last, which it leaves in `call`.
     pub(crate) async fn send_leading_parts(
         &mut self,

@@ -481,7 +481,7 @@ impl DatabaseSession {
         self.commit_on_leader().await.map(|()| result)
     }
 
-    /// Runs a statement in the leader's transaction. Large parameters are sent ahead in parts.
+    /// Runs a statement in the leader's transaction. A large one is sent ahead in parts.
     pub(crate) async fn run_in_transaction(
         &mut self,
         query: &BoundQuery<'_>,
@@ -492,6 +492,9 @@ impl DatabaseSession {
         self.send_segments(query.text).await?;
         let known = self.transaction.leader.as_ref().and_then(|leader| leader.settings.as_ref());
         let mut request = self.build_request_after(query, known);
+        if let [source] = &mut request.statements[..] {
+            self.send_leading_source(source).await?;
+        }
         if let Some(call) = &mut request.connection {
             call.accepts_result_parts = accepts_parts;
             self.send_leading_parts(call).await?;

@@ -29,7 +29,8 @@ impl ByteLimit {
         let message = format!("the statement exceeds {} ({})", self.name, self.bytes);
         let mut error = SqlError::new(sqlstate::CONFIGURATION_LIMIT_EXCEEDED, message);
         error.hint = Some(
-            "Close cursors and prepared statements, release savepoints, or read fewer rows."
+            "Send less data in one statement, close cursors and prepared statements, release \
+             savepoints, or read fewer rows."
                 .to_owned(),
         );
         Err(error)
@@ -66,6 +67,8 @@ impl ByteQuota {
 
     /// Reserves `bytes`, or fails at a limit.
     pub fn lease(self: &Arc<Self>, bytes: usize) -> SqlResult<QuotaLease> {
+        // A request that can never fit must not make those of others fail while it is counted.
+        self.limit.check(bytes)?;
         let mut lease = self.open_lease();
         lease.grow(bytes)?;
         Ok(lease)

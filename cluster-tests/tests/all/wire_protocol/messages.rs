@@ -53,6 +53,8 @@ async fn a_bad_message_affects_only_its_connection() -> Result<()> {
         (&b"\0\0\0\x08\0\x02\0\0"[..], "0A000"),
         (&b"\0\0\0\x0c\0\x03\0\0user"[..], "08P01"),
         (&b"\0\0\0\x10\0\x03\0\0user\0a\0\0Q\0\0\0\x05\0"[..], "R 08P01"),
+        // A password message of 64 KiB.
+        (&b"\0\0\0\x10\0\x03\0\0user\0a\0\0p\0\x01\0\0"[..], "R 08P01"),
     ] {
         let mut stream = TcpStream::connect(node.postgres_addr()).await?;
         stream.write_all(bytes).await?;
@@ -64,10 +66,9 @@ async fn a_bad_message_affects_only_its_connection() -> Result<()> {
         [parse, build_message(b'B', body), execute, build_message(b'S', b"")].concat()
     };
     for (bytes, expected) in [
-        // Invalid lengths, an oversized query, and an unknown tag close the connection.
+        // Invalid lengths and an unknown tag close the connection.
         (b"Q\0\0\0\x03".to_vec(), "08P01"),
         (b"Q\xff\xff\xff\xff".to_vec(), "08P01"),
-        (build_message(b'Q', &vec![b' '; 9 << 20]), "08P01"),
         (build_message(b'?', b""), "08P01"),
         // A missing terminator and invalid UTF-8 fail only the query.
         (build_message(b'Q', b"select 1"), "08P01 Z"),

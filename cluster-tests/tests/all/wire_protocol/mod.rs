@@ -2,6 +2,7 @@
 
 mod drivers;
 mod explain;
+mod large_statements;
 mod login_roles;
 mod logins;
 mod maintenance;

@@ -16,15 +16,15 @@ use super::{SOON, read_sqlstate, start_cluster};
 const ENDLESS: &str = "select a, repeat('x', 1000)
     from generate_series(1, 9000) a, generate_series(1, 9000) b, generate_series(1, 9000) c";
 const SPOOL_BYTES: &str = "aerodb_postgres_spool_bytes";
-const MEMORY_BYTES: &str = "aerodb_postgres_memory_bytes";
+pub(super) const MEMORY_BYTES: &str = "aerodb_postgres_memory_bytes";
 
-async fn read_gauge(cluster: &Cluster, name: &str) -> Result<f64> {
+pub(super) async fn read_gauge(cluster: &Cluster, name: &str) -> Result<f64> {
     let response = cluster.client(1).get("/metrics").await?.ok()?;
     let metrics = Exposition::parse(response.body.as_str().context("no metrics")?)?;
     Ok(metrics.all(name).iter().map(|(_, value)| *value).sum())
 }
 
-async fn wait_for_release(cluster: &Cluster) -> Result<()> {
+pub(super) async fn wait_for_release(cluster: &Cluster) -> Result<()> {
     let is_released = || async {
         ensure!(read_gauge(cluster, SPOOL_BYTES).await? == 0.0);
         ensure!(read_gauge(cluster, MEMORY_BYTES).await? < 100_000.0);

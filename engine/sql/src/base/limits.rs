@@ -8,10 +8,12 @@
 use super::memory_pool::is_memory_contended;
 use crate::base::{SqlError, SqlResult, sqlstate};
 
-/// The size of one script.
+/// The size of one script, other than the query string of a connection.
 pub(crate) const SCRIPT_BYTES_MAX: usize = 4 << 20;
-/// The size of one statement or definition.
+/// The size of a definition, a block or a generated query. A client's own query can be larger.
 pub(crate) const SOURCE_BYTES_MAX: usize = 1 << 20;
+/// The tokens of one statement, including each comment and each character of white space.
+pub(crate) const STATEMENT_TOKENS_MAX: usize = 2_000_000;
 /// The size of the source that `EXECUTE` runs in a function.
 pub(crate) const DYNAMIC_SOURCE_BYTES_MAX: usize = 64 << 10;
 /// The maximum number of tokens on one path through a statement's syntax tree. `sqlparser` parses
@@ -29,8 +31,11 @@ pub(crate) const GROUPING_SET_KEYS_MAX: usize = 100_000;
 pub(crate) const PARSE_ATTEMPTS_PER_TOKEN_MAX: usize = 32;
 /// Expressions and columns that one statement expands to.
 pub(crate) const PLAN_NODES_MAX: usize = 100_000;
-/// Commas in one statement. Nearly every one precedes an expression, so this refuses a statement
-/// that exceeds [`PLAN_NODES_MAX`] before it is parsed.
+/// The expressions that each value in `INSERT ... VALUES` adds to [`PLAN_NODES_MAX`]: a literal and
+/// its cast. They are written out, so the size of the statement already bounds them.
+pub(crate) const NODES_PER_INSERTED_VALUE: usize = 2;
+/// Commas in one statement other than an `INSERT`. Nearly every one precedes an expression, so this
+/// refuses a statement that exceeds [`PLAN_NODES_MAX`] before it is parsed.
 pub(crate) const LIST_ITEMS_MAX: usize = PLAN_NODES_MAX + PLAN_NODES_MAX / 10;
 /// The estimated size of `sqlparser`'s tree for one query.
 pub(crate) const SYNTAX_TREE_BYTES_MAX: usize = 192 << 20;

@@ -146,6 +146,8 @@ struct QueryBinder<'a> {
     slot_count: usize,
     buffer_count: usize,
     node_count: usize,
+    /// The limit of `node_count`, which the rows of `INSERT ... VALUES` raise.
+    nodes_max: usize,
     view: query::view::ViewContext<'a>,
     views: Vec<ViewUse>,
     /// The tables whose partitions the statement names, which only their owners may do.
@@ -389,6 +391,7 @@ impl<'a> QueryBinder<'a> {
             slot_count: 0,
             buffer_count: 0,
             node_count: 0,
+            nodes_max: PLAN_NODES_MAX,
             view: query::view::ViewContext::default(),
             views: Vec::new(),
             partition_parents: Vec::new(),
@@ -427,7 +430,7 @@ impl<'a> QueryBinder<'a> {
 
     fn count_nodes(&mut self, count: usize) -> SqlResult<()> {
         self.node_count += count;
-        if self.node_count > PLAN_NODES_MAX {
+        if self.node_count > self.nodes_max {
             Err(too_complex("plan_nodes_max", PLAN_NODES_MAX))
         } else {
             Ok(())

@@ -29,6 +29,8 @@ pub struct SessionState {
     /// The chunks of the next statement's parameters that have arrived so far. Large parameters
     /// are sent in several requests. So is the result of `COPY ... TO`, which also waits here.
     pub parameter_parts: crate::value::ParameterSpool,
+    /// The start of the next statement's source, if that is too large for one request.
+    pub source_parts: crate::value::ParameterSpool,
     /// The rows of the next statement, if it is a `COPY ... FROM` whose request does not have them.
     pub copy_stream: Option<Arc<dyn crate::value::CopyStream>>,
     /// The segments of temporary tables that the next statement needs, or the last one has written.
@@ -167,6 +169,7 @@ impl SqlSession<'_> {
             request_locks: self.request_locks.clone(),
             deferred_triggers: Vec::new(),
             parameter_parts: crate::value::ParameterSpool::default(),
+            source_parts: crate::value::ParameterSpool::default(),
             copy_stream: None,
             portals: crate::run::portal::SuspendedPortals::default(),
             segments: Vec::new(),

@@ -8,7 +8,9 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::base::lexer::{LexemeKind, take_lexeme};
-use crate::base::limits::{LIST_ITEMS_MAX, SOURCE_BYTES_MAX, SYNTAX_TREE_BYTES_MAX, too_complex};
+use crate::base::limits::{
+    LIST_ITEMS_MAX, SOURCE_BYTES_MAX, STATEMENT_TOKENS_MAX, SYNTAX_TREE_BYTES_MAX, too_complex,
+};
 use crate::base::{MemoryLease, SqlResult};
 
 /// SQL up to this size is not measured.
@@ -37,8 +39,11 @@ impl StatementSize<'_> {
     /// Whether the statement's string literals can contain code, such as a function body, which is
     /// parsed too.
     fn can_have_body(&self) -> bool {
-        self.verb
-            .is_some_and(|it| it.eq_ignore_ascii_case("do") || it.eq_ignore_ascii_case("create"))
+        self.has_verb("do") || self.has_verb("create")
+    }
+
+    fn has_verb(&self, verb: &str) -> bool {
+        self.verb.is_some_and(|it| it.eq_ignore_ascii_case(verb))
     }
 }
 
@@ -64,8 +69,9 @@ pub fn estimate_parsing_bytes(mut script: &str) -> SqlResult<usize> {
             LexemeKind::String | LexemeKind::EscapeString | LexemeKind::DollarString
                 if statement.can_have_body() =>
             {
-                // In the worst case, each byte of the body becomes a token.
-                text.len() * TOKEN_BYTES
+                // In the worst case, each byte of the body becomes a token. A body beyond the
+                // limit is not parsed.
+                text.len().min(SOURCE_BYTES_MAX) * TOKEN_BYTES
             }
             kind if kind.is_blank() || matches!(text, "," | ")") => 0,
             _ => EXPRESSION_BYTES,
@@ -79,11 +85,10 @@ pub fn estimate_parsing_bytes(mut script: &str) -> SqlResult<usize> {
         peak_bytes = statement.bytes.max(splitting_bytes).max(peak_bytes);
         if text == ";" {
             statement = StatementSize::default();
-        } else if statement.commas > LIST_ITEMS_MAX {
+        } else if statement.commas > LIST_ITEMS_MAX && !statement.has_verb("insert") {
             return Err(too_complex("list_items_max", LIST_ITEMS_MAX));
-        } else if statement.lexemes > SOURCE_BYTES_MAX {
-            // Each lexeme has at least one byte, so the statement exceeds the size limit.
-            return Err(too_complex("source_bytes_max", SOURCE_BYTES_MAX));
+        } else if statement.lexemes > STATEMENT_TOKENS_MAX {
+            return Err(too_complex("statement_tokens_max", STATEMENT_TOKENS_MAX));
         }
     }
     Ok(peak_bytes)

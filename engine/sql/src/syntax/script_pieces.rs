@@ -4,7 +4,6 @@ use sqlparser::tokenizer::{Location, TokenWithSpan};
 
 use super::tokens::tokenize_at;
 use crate::base::lexer::take_lexeme;
-use crate::base::limits::SCRIPT_BYTES_MAX;
 use crate::base::{SourcePosition, SqlResult};
 
 /// A piece ends at the first comma or semicolon after it has reached this size.
@@ -44,9 +43,9 @@ impl<'s> ScriptPieces<'s> {
     }
 
     /// The length of the next piece, or `None` if the rest must be tokenized as a whole: it is
-    /// short, has no boundary, has `COPY` data, or is so long that the tokenizer will refuse it.
+    /// short, has no boundary, or has `COPY` data.
     fn measure_piece(&self) -> Option<usize> {
-        if !(PIECE_BYTES_MIN..=SCRIPT_BYTES_MAX).contains(&self.rest.len()) {
+        if self.rest.len() < PIECE_BYTES_MIN {
             return None;
         }
         let mut unread = self.rest;

@@ -1,6 +1,8 @@
 //! Tokenizes SQL, splits scripts into statements, and calls `sqlparser` within limits on size,
 //! depth and backtracking. Also has [`TokenCursor`], on which this crate's own parsers are built.
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
@@ -18,7 +20,7 @@ use super::tree::{QualifiedName, QuerySyntax, SyntaxSummary, TypeSyntax};
 use crate::base::lexer::take_lexeme;
 use crate::base::limits::{
     NUMERIC_DIGITS_MAX, PARSE_ATTEMPTS_PER_TOKEN_MAX, SCRIPT_BYTES_MAX, SOURCE_BYTES_MAX,
-    SYNTAX_DEPTH_MAX, too_complex,
+    STATEMENT_TOKENS_MAX, SYNTAX_DEPTH_MAX, too_complex,
 };
 use crate::base::{SourcePosition, SqlError, SqlResult, sqlstate};
 use crate::value::structured::{FIXED_BITS_MAX, PADDED_CHARS_MAX, StructuredType};
@@ -93,11 +95,30 @@ pub(crate) fn locate(span: Span) -> SourcePosition {
     SourcePosition { line: span.start.line, column: span.start.column }
 }
 
+/// Calls `run` with a callback that counts tokens, and stops it at [`STATEMENT_TOKENS_MAX`].
+///
+/// Only unwinding can stop `sqlparser`'s tokenizer. Counting lexemes beforehand is no substitute,
+/// because it can find millions of tokens in what the lexer takes for one string.
+fn limit_tokens<T>(run: impl FnOnce(&mut dyn FnMut()) -> T) -> SqlResult<T> {
+    let mut count = 0;
+    let mut count_token = || {
+        count += 1;
+        if count > STATEMENT_TOKENS_MAX {
+            // Unlike a panic, this does not call the panic hook.
+            resume_unwind(Box::new(()));
+        }
+    };
+    match catch_unwind(AssertUnwindSafe(|| run(&mut count_token))) {
+        Ok(result) => Ok(result),
+        Err(_) if count > STATEMENT_TOKENS_MAX => {
+            Err(too_complex("statement_tokens_max", STATEMENT_TOKENS_MAX))
+        }
+        Err(panic) => resume_unwind(panic),
+    }
+}
+
 /// The tokens of `source`, which starts at `origin`, without white space and comments.
 pub(crate) fn tokenize_at(source: &str, origin: SourcePosition) -> SqlResult<Vec<TokenWithSpan>> {
-    if source.len() > SCRIPT_BYTES_MAX {
-        return Err(too_complex("script_bytes_max", SCRIPT_BYTES_MAX));
-    }
     let shift = |at: Location| {
         let indent = if at.line == 1 { origin.column - 1 } else { 0 };
         Location::new(at.line + origin.line - 1, at.column + indent)
@@ -107,9 +128,16 @@ pub(crate) fn tokenize_at(source: &str, origin: SourcePosition) -> SqlResult<Vec
     if source.len() > SMALL_SOURCE_BYTES_MAX {
         // Growing the list would double its peak memory.
         let mut rest = source;
-        tokens.reserve_exact(std::iter::from_fn(|| take_lexeme(&mut rest)).count());
+        let lexemes = std::iter::from_fn(|| take_lexeme(&mut rest));
+        tokens.reserve_exact(lexemes.take(STATEMENT_TOKENS_MAX).count());
     }
-    let outcome = Tokenizer::new(&dialect, source).tokenize_with_location_into_buf(&mut tokens);
+    let mut tokenizer = Tokenizer::new(&dialect, source);
+    let outcome = limit_tokens(|count_token| {
+        tokenizer.tokenize_with_location_into_buf_with_mapper(&mut tokens, |token| {
+            count_token();
+            token
+        })
+    })?;
     outcome.map_err(|error| {
         let at = shift(error.location);
         string_literals::report_invalid_token(source, &error).at(locate(Span::new(at, at)))
@@ -126,10 +154,20 @@ pub(crate) fn tokenize_at(source: &str, origin: SourcePosition) -> SqlResult<Vec
     super::unicode_strings::decode_unicode_strings(tokens)
 }
 
-pub(crate) fn tokenize(source: &str) -> SqlResult<Vec<TokenWithSpan>> {
+pub(crate) fn check_source_size(source: &str) -> SqlResult<()> {
     if source.len() > SOURCE_BYTES_MAX {
         return Err(too_complex("source_bytes_max", SOURCE_BYTES_MAX));
     }
+    Ok(())
+}
+
+pub(crate) fn tokenize(source: &str) -> SqlResult<Vec<TokenWithSpan>> {
+    check_source_size(source)?;
+    tokenize_statement(source)
+}
+
+/// Like [`tokenize`], for a client's statement. The memory of its connection limits its size.
+pub(crate) fn tokenize_statement(source: &str) -> SqlResult<Vec<TokenWithSpan>> {
     tokenize_at(source, SourcePosition { line: 1, column: 1 })
 }
 
@@ -143,6 +181,9 @@ pub fn parse_string_literal(source: &str) -> SqlResult<String> {
 
 /// Splits a script into its statements, without the semicolons.
 pub fn split_script(source: &str) -> SqlResult<Vec<&str>> {
+    if source.len() > SCRIPT_BYTES_MAX {
+        return Err(too_complex("script_bytes_max", SCRIPT_BYTES_MAX));
+    }
     map_statements(source, |text, _| Ok(text))
 }
 

@@ -1,9 +1,12 @@
 //! Runs the data statements of a transaction that has several steps, and collects their results.
 
+use std::borrow::Cow;
+
 use aerodb_proto::{
     RunSql, SqlResultSet, SqlResults, SqlStatementStep, SqlTruncation, SystemWrite, outcome,
 };
-use aerodb_sql::{SessionState, SqlError, SqlMeter, SqlState, TriggerMode};
+use aerodb_sql::base::sqlstate;
+use aerodb_sql::{SessionState, SqlError, SqlMeter, SqlResult, SqlState, TriggerMode};
 use prost::Message;
 
 use super::host::stage_system_document;
@@ -138,8 +141,12 @@ pub(in crate::decide) fn run_interactive(
         return Err(refusal("forbidden", "SQL cannot run without a caller").into());
     };
 
-    // Large parameters arrive in several requests, and only the last one runs the statement.
+    // A large source or large parameters arrive in several requests, and only the last one runs the
+    // statement.
     if let Some(call) = request.connection.as_ref().filter(|call| call.is_partial) {
+        for part in &request.statements {
+            session.source_parts.append(part.as_bytes()).map_err(|error| to_refusal(&error))?;
+        }
         session.parameter_parts.append(&call.parameters).map_err(|error| to_refusal(&error))?;
         return Ok(SqlResults::default());
     }
@@ -161,6 +168,7 @@ pub(in crate::decide) fn run_interactive(
         return results.map_err(|error| to_refusal(&error).into());
     }
 
+    let request = &*join_source(request, session).map_err(|error| to_refusal(&error))?;
     writer.overlay.sql.request_settings = Some(request.settings.clone());
     let mut notices = NoticeLog::default();
     let bytes_max = writer.overlay.result_bytes_max();
@@ -173,6 +181,20 @@ pub(in crate::decide) fn run_interactive(
         audited_collections: overlay.sql.audited_reads.keys().cloned().collect(),
         ..SqlResults::default()
     })
+}
+
+/// Completes the statement of `request` with the parts of its source that have arrived earlier.
+fn join_source<'r>(request: &'r RunSql, session: &mut SessionState) -> SqlResult<Cow<'r, RunSql>> {
+    if session.source_parts.is_empty() {
+        return Ok(Cow::Borrowed(request));
+    }
+    let parts = session.source_parts.take();
+    let start = String::from_utf8(parts.read(0..parts.len())?);
+    let (Ok(start), [end]) = (start, &request.statements[..]) else {
+        let message = "the parts of a large statement are damaged";
+        return Err(SqlError::new(sqlstate::INTERNAL_ERROR, message));
+    };
+    Ok(Cow::Owned(RunSql { statements: vec![start + end], ..request.clone() }))
 }
 
 fn report_statistics(overlay: &mut Overlay, request: &RunSql, results: &[SqlResultSet]) {

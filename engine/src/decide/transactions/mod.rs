@@ -223,6 +223,7 @@ impl OpenTransaction {
     pub fn set_spool_disk(&mut self, disk: Arc<dyn aerodb_sql::SpoolDisk>) {
         if let Some(active) = &mut self.0 {
             active.run.overlay().spill.disk = Some(disk.clone());
+            active.run.connection.source_parts = aerodb_sql::ParameterSpool::new(disk.clone());
             active.run.connection.parameter_parts = aerodb_sql::ParameterSpool::new(disk);
         }
     }
@@ -598,6 +599,7 @@ impl ActiveTransaction {
         overlay.measure_memory()
             + self.run.connection.portals.count_bytes()
             + parameter_bytes
+            + self.run.connection.source_parts.measure_memory()
             + self.run.connection.segments.iter().map(|it| it.rows.len()).sum::<usize>()
             + read_bytes
             + self.savepoints.bytes

@@ -6,6 +6,7 @@
 
 use super::conflict_target::ConflictTarget;
 use super::targets::BoundTarget;
+use crate::base::limits::NODES_PER_INSERTED_VALUE;
 use crate::base::{SqlResult, SqlState, sqlstate};
 use crate::bind::expr::parts::assign_whole;
 use crate::bind::query::from::{BoundFrom, join};
@@ -374,10 +375,13 @@ impl QueryBinder<'_> {
                 limit: None,
                 offset: None,
                 ..
-            }) if ctes.is_empty() && order.is_empty() => rows
-                .iter()
-                .map(|row| row.iter().map(|value| self.bind_value(value, None)).collect())
-                .collect::<SqlResult<_>>()?,
+            }) if ctes.is_empty() && order.is_empty() => {
+                self.nodes_max +=
+                    NODES_PER_INSERTED_VALUE * rows.iter().map(Vec::len).sum::<usize>();
+                rows.iter()
+                    .map(|row| row.iter().map(|value| self.bind_value(value, None)).collect())
+                    .collect::<SqlResult<_>>()?
+            }
             Some(query) => {
                 let output = self.bind_statement(query, false)?;
                 plan.input = output.plan;

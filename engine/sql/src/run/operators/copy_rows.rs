@@ -76,8 +76,8 @@ impl<'a> SqlSession<'a> {
         let format = CopyFormat::new(&rows.options, &copy.row_type, CopyDirection::FromClient)?;
         let values =
             ValueDecoder { zone: self.meter.zone.clone(), now_micros: self.host.now_micros() };
-        let mut decoder = CopyDecoder::new(format, copy.row_type.clone(), values, rows.data.len());
-        decoder.reader.push(rows.data.as_bytes())?;
+        let mut decoder = CopyDecoder::new(format, copy.row_type.clone(), values);
+        decoder.reader.push(rows.data.as_bytes());
         decoder.reader.mark_complete();
         let outer_computed_bytes = self.meter.computed_bytes;
         loop {

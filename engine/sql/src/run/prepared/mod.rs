@@ -26,6 +26,7 @@ use crate::run::{QueryContext, SqlSession};
 use crate::syntax::commands::definitions::{SqlStatement, TopLevelSyntax};
 use crate::syntax::memory::reserve_parsing;
 use crate::syntax::program::{ProgramSyntax, VariableSyntax};
+use crate::syntax::tokens::check_source_size;
 use crate::value::wire::WireColumn;
 use crate::value::{DeclaredType, RowType, SqlType, SqlValue};
 
@@ -250,7 +251,7 @@ impl SqlCatalog {
         if let Some(prepared) = self.plans().statements.find(key) {
             return Ok(prepared);
         }
-        self.prepare_generated(&self.truncate_identifiers(source), declared_types, search_path)
+        self.prepare_cached(&self.truncate_identifiers(source), declared_types, &[], search_path)
     }
 
     /// Like [`Self::prepare`], but keeps long identifiers, so generated aliases stay distinct.
@@ -263,6 +264,8 @@ impl SqlCatalog {
         declared_types: &[SqlType],
         search_path: Option<&[String]>,
     ) -> SqlResult<Arc<PreparedStatement>> {
+        // It comes from an HTTP request, so no connection's memory limits its size.
+        check_source_size(source)?;
         self.prepare_cached(source, declared_types, &[], search_path)
     }
 

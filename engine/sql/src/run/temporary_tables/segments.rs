@@ -14,7 +14,7 @@ use crate::base::SqlResult;
 use crate::catalog::SqlCatalog;
 use crate::run::SqlSession;
 use crate::syntax::facts::{CodeFacts, CodeFeature};
-use crate::syntax::tokens::{TokenCursor, is_token, tokenize};
+use crate::syntax::tokens::{TokenCursor, is_token, tokenize_statement};
 use crate::value::SqlValue;
 
 /// A segment ends once its unpacked rows take this much memory.
@@ -102,7 +102,7 @@ impl SavedTables {
         source: &str,
     ) -> SqlResult<Vec<SegmentTransfer>> {
         let source = catalog.truncate_identifiers(source);
-        let tokens = tokenize(&source)?;
+        let tokens = tokenize_statement(&source)?;
         let start = TokenCursor::new(&tokens);
         let mut facts = CodeFacts::of_script(&source);
         catalog.add_reachable_code(&mut facts);

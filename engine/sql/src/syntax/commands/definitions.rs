@@ -11,7 +11,8 @@ use crate::syntax::keywords::RowOperation;
 use crate::syntax::plpgsql::{ProgramParser, ReturnRules, separate_ranges};
 use crate::syntax::program::{ProgramSyntax, StatementKind};
 use crate::syntax::tokens::{
-    TokenCursor, parse_expression, tokenize, tokenize_at, with_parser_stack,
+    TokenCursor, check_source_size, parse_expression, starts_query, tokenize, tokenize_at,
+    tokenize_statement, with_parser_stack,
 };
 use crate::syntax::tree::{QualifiedName, QueryBody, SyntaxExpr, TypeSyntax};
 use crate::value::{SessionZone, SqlType};
@@ -233,8 +234,11 @@ impl SqlStatement {
     /// Parses one statement. Unsupported syntax is refused with its position and an alternative.
     pub fn parse(source: &str) -> SqlResult<Self> {
         crate::base::contain_panics(|| {
-            let tokens = tokenize(source)?;
+            let tokens = tokenize_statement(source)?;
             let mut cursor = TokenCursor::new(&tokens);
+            if !starts_query(&cursor) {
+                check_source_size(source)?;
+            }
             let syntax = with_parser_stack(|| read_statement(&mut cursor, source));
             let syntax = syntax.map_err(|error| error.at(cursor.position()))?;
             cursor.expect_end().map(|()| Self(syntax))

@@ -4,7 +4,7 @@
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 
 use crate::base::{SqlError, SqlResult, sqlstate};
-use crate::syntax::tokens::{TokenCursor, starts_query, tokenize};
+use crate::syntax::tokens::{TokenCursor, starts_query, tokenize_statement};
 use crate::syntax::tree::QualifiedName;
 use crate::value::wire::copy::CopyOption;
 
@@ -144,7 +144,7 @@ pub enum CopySource {
 impl ProtocolCommand {
     /// Parses one statement.
     pub fn parse(source: &str) -> SqlResult<Self> {
-        let tokens = tokenize(source)?;
+        let tokens = tokenize_statement(source)?;
         let mut slicer = SourceSlicer { rest: source, location: Location::new(1, 1) };
         let cursor = &mut TokenCursor::new(&tokens);
         let command = match cursor.read_name()?.as_str() {

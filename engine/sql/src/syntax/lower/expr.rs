@@ -38,6 +38,8 @@ pub(in crate::syntax) struct TreeLowering<'a> {
     /// The number of nodes lowered so far. It needs its own limit, because each use of a named
     /// window is lowered again, so the tree can be much larger than the source.
     nodes: usize,
+    /// The limit of `nodes`, which the rows of `VALUES` raise.
+    pub(in crate::syntax) nodes_max: usize,
     pub(super) depth: usize,
 }
 
@@ -139,6 +141,7 @@ impl<'a> TreeLowering<'a> {
             grouping_set_keys: 0,
             windows: BTreeMap::new(),
             nodes: 0,
+            nodes_max: PLAN_NODES_MAX,
             depth: 0,
         }
     }
@@ -151,7 +154,7 @@ impl<'a> TreeLowering<'a> {
         self.depth += 1;
         check_syntax_depth(self.depth)?;
         self.nodes += 1;
-        if self.nodes > PLAN_NODES_MAX {
+        if self.nodes > self.nodes_max {
             return Err(too_complex("plan_nodes_max", PLAN_NODES_MAX));
         }
         let result = with_stack(|| lower(self));

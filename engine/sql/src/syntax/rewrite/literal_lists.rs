@@ -12,6 +12,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 
 use crate::base::SqlResult;
+use crate::base::limits::NODES_PER_INSERTED_VALUE;
 use crate::syntax::lower::expr::TreeLowering;
 use crate::syntax::tokens::{TokenCursor, is_token, parse_tree};
 use crate::syntax::tree::{QuerySyntax, SyntaxExpr, SyntaxSummary};
@@ -141,18 +142,22 @@ impl<'a> TreeLowering<'a> {
         Ok(lowered)
     }
 
-    /// Lowers the rows of `VALUES`.
+    /// Lowers the rows of `VALUES`. Each raises the limit on nodes as if it were inserted. If it is
+    /// not, the binder enforces the ordinary limit.
     pub(in crate::syntax) fn lower_value_rows(
         &mut self,
         values: &ast::Values,
     ) -> SqlResult<Vec<Vec<SyntaxExpr>>> {
         let mut lowered = Vec::with_capacity(values.rows.len());
         for row in &values.rows {
+            self.nodes_max += NODES_PER_INSERTED_VALUE * row.content.len();
             lowered.push(self.lower_all(&row.content, Self::lower_expr)?);
             if let Some(tokens) = self.claim_omitted(row.content.first()) {
                 // Each omitted row starts with a parenthesis, so the piece before the first is
                 // empty.
                 for omitted in tokens.split(|it| it.token == Token::LParen).skip(1) {
+                    // A comma or a parenthesis follows each literal.
+                    self.nodes_max += NODES_PER_INSERTED_VALUE * (omitted.len() / 2);
                     lowered.push(self.lower_literals(omitted)?);
                 }
             }

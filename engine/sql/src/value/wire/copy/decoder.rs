@@ -20,16 +20,11 @@ pub struct CopyDecoder {
 }
 
 impl CopyDecoder {
-    /// Creates a decoder that refuses to buffer more than `row_bytes_max` of an incomplete row.
-    pub fn new(
-        format: CopyFormat,
-        row_type: Arc<RowType>,
-        decoder: ValueDecoder,
-        row_bytes_max: usize,
-    ) -> Self {
+    /// Creates a decoder for rows of `row_type`.
+    pub fn new(format: CopyFormat, row_type: Arc<RowType>, decoder: ValueDecoder) -> Self {
         Self {
             format: format.value_format(),
-            reader: CopyReader::new(format, row_bytes_max),
+            reader: CopyReader::new(format),
             row: CopyRow::default(),
             decoder,
             row_type,
@@ -45,6 +40,11 @@ impl CopyDecoder {
     /// The number of rows read so far.
     pub fn row_count(&self) -> u64 {
         self.row_count
+    }
+
+    /// The size of the row that was read last.
+    pub fn count_row_bytes(&self) -> usize {
+        self.row.count_bytes()
     }
 
     /// Reads the next row. Returns false unless all of it has arrived.

@@ -9,6 +9,9 @@ use super::{BINARY_SIGNATURE, BINARY_TRAILER, END_MARKER};
 use crate::base::{SqlError, SqlResult, sqlstate};
 use crate::value::wire::{ByteReader, decode_utf8};
 
+/// The capacity that a buffer keeps after a large row.
+const KEPT_BYTES_MAX: usize = 1 << 20;
+
 /// A reusable buffer for the fields of a row.
 #[derive(Default)]
 pub struct CopyRow {
@@ -22,6 +25,11 @@ impl CopyRow {
         self.fields.iter().map(|range| range.clone().map(|range| &self.bytes[range]))
     }
 
+    /// The total size of the fields.
+    pub(super) fn count_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
     fn push(&mut self, field: Option<&[u8]>) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(field.unwrap_or_default());
@@ -33,7 +41,6 @@ impl CopyRow {
 /// false.
 pub struct CopyReader {
     format: CopyFormat,
-    row_bytes_max: usize,
     buffer: Vec<u8>,
     /// Where the unread input starts in `buffer`.
     start: usize,
@@ -55,10 +62,10 @@ fn reject_data(message: impl Into<String>) -> SqlError {
 }
 
 impl CopyReader {
-    /// Creates a reader that refuses to buffer more than `row_bytes_max` of an incomplete row.
-    pub fn new(format: CopyFormat, row_bytes_max: usize) -> Self {
+    /// Creates a reader. It buffers a row of any size, so the caller must limit
+    /// [`Self::count_buffered_bytes`].
+    pub fn new(format: CopyFormat) -> Self {
         Self {
-            row_bytes_max,
             buffer: Vec::new(),
             start: 0,
             scanned: 0,
@@ -77,16 +84,17 @@ impl CopyReader {
     }
 
     /// Adds data. All complete rows must have been read.
-    pub fn push(&mut self, data: &[u8]) -> SqlResult<()> {
-        let bytes_max = self.row_bytes_max;
-        if self.input().len() > bytes_max {
-            let message = format!("a row of COPY exceeds message_bytes_max ({bytes_max})");
-            return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message));
-        }
+    pub fn push(&mut self, data: &[u8]) {
         self.buffer.drain(..self.start);
         self.start = 0;
         self.buffer.extend_from_slice(data);
-        Ok(())
+        // Free the memory of an earlier large row.
+        self.buffer.shrink_to(KEPT_BYTES_MAX.max(2 * self.buffer.len()));
+    }
+
+    /// The size of the data that it holds.
+    pub fn count_buffered_bytes(&self) -> usize {
+        self.buffer.len()
     }
 
     /// Declares that no more data follows.
@@ -102,6 +110,7 @@ impl CopyReader {
     /// Reads the next row into `row`. Returns false unless all of it has arrived.
     pub fn read_row(&mut self, row: &mut CopyRow) -> SqlResult<bool> {
         row.bytes.clear();
+        row.bytes.shrink_to(KEPT_BYTES_MAX);
         row.fields.clear();
         if self.format.syntax == CopySyntax::Binary {
             return self.read_binary_row(row);
@@ -287,8 +296,8 @@ mod tests {
         let options = [CopyOption { name: "header".to_owned(), values: Vec::new() }];
         let row_type = RowType::new(Vec::new()).unwrap();
         let format = CopyFormat::new(&options, &row_type, CopyDirection::FromClient).unwrap();
-        let mut reader = CopyReader::new(format, 100);
-        reader.push(b"\xff\xfei\n").unwrap();
+        let mut reader = CopyReader::new(format);
+        reader.push(b"\xff\xfei\n");
         let error = reader.read_row(&mut CopyRow::default()).unwrap_err();
         assert_eq!(error.code, sqlstate::CHARACTER_NOT_IN_REPERTOIRE);
     }

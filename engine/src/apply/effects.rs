@@ -20,13 +20,14 @@ use crate::catalog;
 use crate::catalog::key_conversions::is_conversion_batch;
 use crate::storage::document_cache::DocumentCache;
 use crate::storage::error::Error;
-use crate::storage::kv::{KvStore, WriteBatch};
+use crate::storage::generations::GenerationStore;
+use crate::storage::kv::WriteBatch;
 use crate::storage::state::record::{self, ChangeKind, ChangeRecord, HistoryRecord, RecordView};
 use crate::storage::state::{self, CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys};
 
 /// Collects the writes of a run of entries.
 pub(super) struct EffectWriter<'a> {
-    pub(super) store: &'a dyn KvStore,
+    pub(super) store: &'a GenerationStore,
     cached: &'a DocumentCache,
     pub(super) meta: StateMeta,
     pub(super) batch: WriteBatch,
@@ -55,6 +56,8 @@ pub(super) struct EffectWriter<'a> {
     pub(super) expects_hidden_batch: bool,
     /// The collection in which this run reverts hidden writes.
     pub(super) reverted: Option<u32>,
+    /// The collection whose generation this run retires.
+    pub(super) truncated: Option<u32>,
     /// The revision of the latest commit of hidden writes, and the history bytes of its ranges.
     pub(super) revealed: (u64, u64),
     /// The inconsistent indexes of each collection whose hidden writes the current command commits.
@@ -69,7 +72,11 @@ struct HistoryRecordSize {
 }
 
 impl<'a> EffectWriter<'a> {
-    pub(super) fn new(store: &'a dyn KvStore, cached: &'a DocumentCache, meta: StateMeta) -> Self {
+    pub(super) fn new(
+        store: &'a GenerationStore,
+        cached: &'a DocumentCache,
+        meta: StateMeta,
+    ) -> Self {
         Self {
             store,
             cached,
@@ -87,6 +94,7 @@ impl<'a> EffectWriter<'a> {
             outcomes: SessionOutcomes::default(),
             expects_hidden_batch: false,
             reverted: None,
+            truncated: None,
             revealed: (0, 0),
             indexes_to_flag: Vec::new(),
         }
@@ -267,6 +275,7 @@ impl<'a> EffectWriter<'a> {
             Kind::CreateCollection(collection) => self.create_collection(&collection)?,
             Kind::DropCollection(dropped) => {
                 self.drop_ranges(dropped.collection_id)?;
+                self.drop_generations(dropped.collection_id)?;
                 self.delete_meta(keys::collection(dropped.collection_id));
                 self.batch.put(
                     META,
@@ -294,6 +303,7 @@ impl<'a> EffectWriter<'a> {
             Kind::HiddenBatch(batch) => self.apply_hidden_batch(batch)?,
             Kind::CommitHidden(collection) => self.commit_hidden(collection)?,
             Kind::ForgetRange(forget) => self.forget_range(forget)?,
+            Kind::DiscardGeneration(discard) => self.discard_generation(discard)?,
             Kind::NewSession(session) => self.new_session(session.node_id)?,
             Kind::Identity(identity) => {
                 self.batch.put(META, keys::IDENTITY, identity.encode_to_vec())
@@ -697,6 +707,7 @@ fn takes_revision(kind: &Kind) -> bool {
         | Kind::RedateIdempotency(_)
         | Kind::IndexBatch(_)
         | Kind::ForgetRange(_)
+        | Kind::DiscardGeneration(_)
         | Kind::Release(_)
         | Kind::Backup(_) => false,
     }

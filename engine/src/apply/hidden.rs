@@ -24,7 +24,8 @@ use crate::storage::before_mark::FormerPair;
 use crate::storage::error::Error;
 use crate::storage::kv::{Cf, EmptyScan, KvScan, KvSnapshot};
 use crate::storage::state::marks::{decode_marks, read_counters};
-use crate::storage::state::record::{ChangeRecord, IndexEntry};
+use crate::storage::state::record::IndexEntry;
+use crate::storage::state::stored_event::StoredEvent;
 use crate::storage::state::{
     CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, collection_counts, keys,
 };
@@ -57,6 +58,10 @@ impl EffectWriter<'_> {
             Some(Action::Mark(_)) => self.mark(&*raw, collection),
             Some(Action::Write(writes)) => self.write_hidden(&*raw, collection, writes.effects),
             Some(Action::Clear(clear)) => self.clear(&*raw, collection, &clear),
+            Some(Action::Truncate(_)) => {
+                self.record_undo(&*raw, collection, Vec::new())?;
+                self.retire_generation(&*raw, collection)
+            }
             Some(Action::Revert(_)) => self.revert(&*raw, collection),
             None => Err(Error::UnknownOperation("unknown hidden step".into())),
         }
@@ -98,8 +103,8 @@ impl EffectWriter<'_> {
         Ok(())
     }
 
-    /// Applies one batch of `TRUNCATE`: deletes the consecutive rows and the consecutive index
-    /// entries that `clear` names. The entries need not belong to those rows.
+    /// Replays one batch of a `TRUNCATE` at feature level 11: deletes the consecutive rows and the
+    /// consecutive index entries that `clear` names. The entries need not belong to those rows.
     ///
     /// Rollbacks and garbage collection find deleted index entries through the change events of
     /// their revision, no matter which row an event is about. The entries are therefore divided
@@ -139,10 +144,6 @@ impl EffectWriter<'_> {
             }
             let (key, stored) = rows.next()?.ok_or_else(missing)?;
             self.delete_scanned(key, stored, former_entries, position)?;
-            // A deliberate bug, which can be enabled to check that the tests detect it.
-            if crate::planted!("truncate-without-events") {
-                self.batch.delete(CHANGE, keys::change(collection, revision, position));
-            }
         }
         Ok(())
     }
@@ -225,8 +226,11 @@ impl EffectWriter<'_> {
         let mut versions = Vec::new();
         let mut entries = Vec::new();
         while let Some((key, value)) = events.next()? {
-            let event = ChangeRecord::decode(value)?;
             self.batch.delete(CHANGE, key);
+            let StoredEvent::Row(event) = StoredEvent::decode(value)? else {
+                self.reinstate_generation(collection, undo.revision)?;
+                continue;
+            };
             // Revision 0 means that the row had no previous version, so the batch inserted it.
             if event.previous == 0 {
                 inserted.push(keys::doc(collection, &event.id));

@@ -14,7 +14,8 @@ use crate::base::hash_maps::IndexMap;
 use crate::base::shared_bytes::SharedBytes;
 use crate::document::index::EntryRole;
 use crate::storage::error::Error;
-use crate::storage::kv::{KvStore, WriteBatch};
+use crate::storage::generations::GenerationStore;
+use crate::storage::kv::WriteBatch;
 use crate::storage::state::entry_run::{split_entry, visit_batch_keys};
 use crate::storage::state::record::IndexEntry;
 use crate::storage::state::{self, INDEX, INDEX_HISTORY, META, keys};
@@ -160,7 +161,7 @@ impl IndexWrites {
     /// in key order, so that adjacent keys share a block read.
     pub(super) fn prefetch(
         &mut self,
-        store: &dyn KvStore,
+        store: &GenerationStore,
         effects: &[Effect],
     ) -> Result<(), Error> {
         let documents = effects.iter().filter_map(|effect| match &effect.kind {
@@ -199,7 +200,7 @@ impl IndexWrites {
     /// which skips the lookups. Returns the keys of the entries that moved to history.
     pub(super) fn change(
         &mut self,
-        store: &dyn KvStore,
+        store: &GenerationStore,
         revision: u64,
         (collection, id): (u32, &[u8]),
         changes: &[IndexChange],
@@ -331,7 +332,7 @@ impl IndexWrites {
     /// Adds all changes to `batch`.
     pub(super) fn finish(
         &mut self,
-        store: &dyn KvStore,
+        store: &GenerationStore,
         batch: &mut WriteBatch,
     ) -> Result<(), Error> {
         let mut values = SharedBytes::default();
@@ -369,7 +370,7 @@ impl IndexWrites {
         Ok(())
     }
 
-    fn read_entry(&self, store: &dyn KvStore, key: &[u8]) -> Result<Option<IndexEntry>, Error> {
+    fn read_entry(&self, store: &GenerationStore, key: &[u8]) -> Result<Option<IndexEntry>, Error> {
         if let Some(KeyState::Stored(entry) | KeyState::Changed(entry)) = self.entries.get(key) {
             return Ok(*entry);
         }

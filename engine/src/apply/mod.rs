@@ -3,6 +3,7 @@
 //! and calls nothing whose result could change between versions.
 
 mod effects;
+mod generations;
 mod hidden;
 mod indexes;
 mod parts;
@@ -18,7 +19,8 @@ use proto::StateMeta;
 use crate::planted;
 use crate::storage::document_cache::DocumentCache;
 use crate::storage::error::Error;
-use crate::storage::kv::{KvStore, WriteBatch};
+use crate::storage::generations::GenerationStore;
+use crate::storage::kv::WriteBatch;
 use crate::storage::state::{META, keys};
 use effects::EffectWriter;
 pub(crate) use parts::join_parts;
@@ -75,12 +77,14 @@ pub(crate) struct ApplyBatch {
     pub(crate) changed: Vec<u32>,
     /// The collection in which hidden writes are reverted.
     pub(crate) reverted: Option<u32>,
+    /// The collection whose generation is retired.
+    pub(crate) truncated: Option<u32>,
 }
 
 /// Computes the writes of the first run of `entries` for the state whose counters are `meta`. Later
 /// entries see the effects of earlier ones. An entry with a hidden batch is a run of its own.
 pub(crate) fn plan(
-    store: &dyn KvStore,
+    store: &GenerationStore,
     cached: &DocumentCache,
     meta: &StateMeta,
     entries: &[ApplyEntry],
@@ -129,10 +133,11 @@ pub(crate) fn plan(
         }
     }
     let reverted = writer.reverted;
+    let truncated = writer.truncated;
     let (meta, changed) = (writer.meta, writer.changed_collections());
     let mut batch = writer.finish()?;
     batch.put(META, keys::STATE, meta.encode_to_vec());
-    Ok(ApplyBatch { batch, meta, applied, changed, reverted })
+    Ok(ApplyBatch { batch, meta, applied, changed, reverted, truncated })
 }
 
 /// An entry takes effect only if it was logged in the term in which it was decided, and if the

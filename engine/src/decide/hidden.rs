@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use aerodb_proto::effect::Kind;
 use aerodb_proto::hidden_batch::Action;
-use aerodb_proto::{Effect, HiddenBatch, HiddenClear, HiddenWrites, SqlResults, outcome};
+use aerodb_proto::{Effect, HiddenBatch, HiddenWrites, SqlResults, outcome};
 
 use super::base::error::{DecideError, refuse_concurrent};
 use super::base::{CommitStamp, OperationDecision};
@@ -47,7 +47,7 @@ pub(super) struct PlannedBatch {
     pub(super) action: BatchAction,
 }
 
-/// What a batch does to its table. `RevertWrite` undoes the latest `Write` or `Clear`, and
+/// What a batch does to its table. `RevertWrite` undoes the latest `Write` or `Truncate`, and
 /// `RevertMark` removes the mark.
 pub(super) enum BatchAction {
     Mark,
@@ -58,8 +58,8 @@ pub(super) enum BatchAction {
         demand: DiskDemand,
         indexes: BatchIndexes,
     },
-    /// Deletes consecutive rows and index entries for `TRUNCATE`.
-    Clear(HiddenClear, DiskDemand),
+    /// Empties the table by retiring its storage generation, which needs no disk space.
+    Truncate,
     RevertWrite,
     RevertMark,
 }
@@ -159,7 +159,7 @@ impl Decider {
         let Some(batch) = self.locks().take_hidden_batch(revision) else { return Ok(()) };
         let time_ms = self.times.command_time_ms(now_ms);
         let needed_bytes = match &batch.action {
-            BatchAction::Write { demand, .. } | BatchAction::Clear(_, demand) => demand.bytes(),
+            BatchAction::Write { demand, .. } => demand.bytes(),
             _ => 0,
         };
         let spent_bytes = self.engine.disk_budget().spent_bytes();
@@ -168,17 +168,11 @@ impl Decider {
                 self.overlay.marks_mut().mark(batch.collection, self.revision);
                 Action::Mark(true)
             }
-            BatchAction::Write { demand, .. } | BatchAction::Clear(_, demand)
-                if !self.engine.disk_budget().allows(demand) =>
-            {
+            BatchAction::Write { demand, .. } if !self.engine.disk_budget().allows(demand) => {
                 self.locks().refuse_hidden_batch(refuse_for_disk_space());
                 return Ok(());
             }
-            BatchAction::Clear(..) if self.is_truncation_outdated(batch.collection) => {
-                self.locks().refuse_hidden_batch(refuse_concurrent("update"));
-                return Ok(());
-            }
-            BatchAction::Clear(clear, _) => Action::Clear(clear),
+            BatchAction::Truncate => Action::Truncate(true),
             BatchAction::Write { mut effects, provisional_ms, indexes, .. } => {
                 let stamp = CommitStamp { revision, time_ms };
                 stamp_rows(&mut effects, provisional_ms, stamp)?;
@@ -258,7 +252,7 @@ impl Decider {
         if uncached.is_empty() {
             return Ok(());
         }
-        let stored = current.store.snapshot().get_many(DOC, &uncached);
+        let stored = current.tables.snapshot().get_many(DOC, &uncached);
         for (stored, expected) in stored.map_err(Error::from)?.iter().zip(revisions) {
             let version = stored.as_deref().map(RecordView::parse).transpose();
             if version.map_err(Error::from)?.map_or(0, |it| it.revision) != expected {
@@ -285,7 +279,7 @@ impl Decider {
                 &redefined
             }
         };
-        let stored = self.engine.current().store.snapshot();
+        let stored = self.engine.current().tables.snapshot();
         let mut reader = IndexFieldReader::default();
         for effect in effects {
             let Some(Kind::PutDoc(put)) = &mut effect.kind else { continue };

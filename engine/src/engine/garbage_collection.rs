@@ -17,7 +17,8 @@ use crate::query::view::StateView;
 use crate::storage::error::Error;
 use crate::storage::kv::{KvSnapshot, KvStore, WriteBatch};
 use crate::storage::retained_versions::RetainedVersions;
-use crate::storage::state::record::{self, ChangeRecord};
+use crate::storage::state::record;
+use crate::storage::state::stored_event::StoredEvent;
 use crate::storage::state::{self, CHANGE, HISTORY, INDEX_HISTORY, META, keys};
 
 /// The maximum size of the events that one batch examines.
@@ -98,7 +99,11 @@ fn trim_history(
             }
             events += 1;
             bytes += value.len();
-            let event = ChangeRecord::decode(value)?;
+            // The leader discards the generation of a truncation, through the log.
+            let StoredEvent::Row(event) = StoredEvent::decode(value)? else {
+                batch.delete(CHANGE, key);
+                continue;
+            };
             let (revision, _) = keys::change_parts(key)
                 .ok_or_else(|| Error::malformed("an event", "corrupt key"))?;
             let mut is_needed = false;

@@ -35,6 +35,7 @@ use crate::query::view::StateView;
 use crate::storage::document_cache::DocumentCache;
 use crate::storage::error::Error;
 use crate::storage::event_revisions::EventRevisions;
+use crate::storage::generations::GenerationStore;
 use crate::storage::kv::{KvStore, StoreEnv};
 use crate::storage::shared_dir::SharedDir;
 use crate::storage::state::{DOC, INDEX, META, SPEC, keys};
@@ -237,7 +238,7 @@ impl Engine {
     /// Applies as many of `entries` as can be written in one batch.
     fn apply_run(&self, entries: &[ApplyEntry]) -> Result<Vec<ApplyResult>, Error> {
         let current = self.current();
-        let plan = apply::plan(&*current.store, &current.document_cache, &current.meta, entries)?;
+        let plan = apply::plan(&current.tables, &current.document_cache, &current.meta, entries)?;
         let (level, former) = (plan.meta.level_in_force(), current.meta.level_in_force());
         if level > former {
             // This must precede the batch, so that an older binary never opens data at the new
@@ -252,9 +253,12 @@ impl Engine {
         // Update the in-memory structures before writing the batch, so that they are never behind a
         // view that already sees the batch.
         current.document_cache.set_catalog_revision(plan.meta.catalog_revision);
+        if let Some(collection) = plan.truncated {
+            current.document_cache.evict_collection(collection, plan.meta.revision);
+        }
         current.document_cache.update(plan.batch.single_writes(DOC), plan.meta.revision);
         current.derived_cache.record(&plan.batch, plan.meta.revision)?;
-        if let Some(collection) = plan.reverted {
+        if let Some(collection) = plan.reverted.or(plan.truncated) {
             current.derived_cache.evict_collection(collection);
         }
         current.event_revisions.note(plan.changed.into_iter(), plan.meta.revision);
@@ -263,10 +267,10 @@ impl Engine {
         // A deliberate bug that tests can enable, to check that they detect a non-atomic apply.
         if planted!("change-outside-the-batch") {
             let (changes, rest) = plan.batch.split(crate::storage::state::CHANGE);
-            current.store.write(rest, false)?;
-            current.store.write(changes, false)?;
+            current.tables.write(rest)?;
+            current.tables.write(changes)?;
         } else {
-            current.store.write(plan.batch, false)?;
+            current.tables.write(plan.batch)?;
         }
         let catalog = if current.catalog.is_current(&plan.meta) {
             current.catalog.clone()
@@ -286,7 +290,7 @@ impl Engine {
     #[cfg(test)]
     pub(crate) fn write_raw(&self, batch: crate::storage::kv::WriteBatch) {
         let current = self.current();
-        current.store.write(batch, false).unwrap();
+        current.tables.write(batch).unwrap();
         current.document_cache.clear();
         current.derived_cache.clear();
         current.forget_view();
@@ -442,6 +446,7 @@ fn load_state(
     let helpers = Arc::new(ThreadBudget::new(limits.query_helpers_max));
     let (view, uses) = (SharedView::default(), Arc::default());
     Ok(EngineState {
+        tables: Arc::new(GenerationStore::open(store.clone())?),
         store,
         meta,
         catalog,

@@ -14,6 +14,7 @@ use crate::catalog::Catalog;
 use crate::query::engine_state::decode_meta;
 use crate::storage::dead_bytes::{self, DeadSpan, FamilyKeys};
 use crate::storage::error::Error;
+use crate::storage::generations::GenerationSnapshot;
 use crate::storage::kv::{Cf, FamilyFiles, KeyRange, KeySpan, KvSnapshot, KvStore};
 use crate::storage::state::{self, COLLECTION_FAMILIES, DOC, HISTORY, INDEX, INDEX_HISTORY, keys};
 
@@ -78,11 +79,14 @@ impl Engine {
         {
             return Ok(known.dead.clone());
         }
-        let snapshot = current.store.snapshot();
+        let generations = current.tables.snapshot_generations();
+        let snapshot = generations.files();
         let mut documents = 0;
         for collection in current.catalog.iter() {
             let read = |key: &[u8]| snapshot.get(state::META, key);
             documents += state::collection_counts(&read, collection.id)?.documents;
+            let retired = generations.list_retired(collection.id).iter();
+            documents += retired.map(|it| it.record.rows).sum::<u64>();
         }
         let mut spans = Vec::new();
         for (cf, family) in (0..).map(Cf).zip(&families) {
@@ -93,8 +97,8 @@ impl Engine {
             };
             let mut found = dead_bytes::find_dead_spans(family, family_keys);
             if COLLECTION_FAMILIES.contains(&cf) {
-                let unused = list_unused_ranges(&current.catalog, cf);
-                found.extend(find_deleted_ranges(&*snapshot, cf, family, unused)?);
+                let unused = list_unused_ranges(&current.catalog, &generations, cf);
+                found.extend(find_deleted_ranges(&**snapshot, cf, family, unused)?);
             }
             spans.extend(found.into_iter().map(|span| (cf, span)));
         }
@@ -229,15 +233,26 @@ pub(super) fn measure_flushed(
     Ok(bytes.saturating_sub(snapshot.unflushed_between(cf, from, to)?.bytes))
 }
 
-/// The key ranges of `cf` that belong to no collection or index, in ascending order.
-fn list_unused_ranges(catalog: &Catalog, cf: Cf) -> Vec<KeyRange> {
+/// The key ranges of `cf` that belong to no collection, generation or index, in ascending order.
+fn list_unused_ranges(
+    catalog: &Catalog,
+    generations: &GenerationSnapshot,
+    cf: Cf,
+) -> Vec<KeyRange> {
     let mut used: Vec<KeyRange> = Vec::new();
     for &id in catalog.collections_by_id().keys() {
-        if cf == INDEX || cf == INDEX_HISTORY {
+        let ranges = if cf == INDEX || cf == INDEX_HISTORY {
             let indexes = catalog.indexes(id).iter().map(|index| index.definition.id);
-            used.extend(indexes.map(|it| (keys::index_prefix(id, it), keys::index_end(id, it))));
+            indexes.map(|it| (keys::index_prefix(id, it), keys::index_end(id, it))).collect()
         } else {
-            used.push((keys::collection_prefix(id), keys::collection_end(id)));
+            vec![(keys::collection_prefix(id), keys::collection_end(id))]
+        };
+        if cf == DOC || cf == INDEX {
+            for storage in generations.list_storage(id) {
+                used.extend(ranges.iter().map(|(from, to)| storage.encode_range(from, to)));
+            }
+        } else {
+            used.extend(ranges);
         }
     }
     used.sort();
@@ -253,8 +268,8 @@ fn list_unused_ranges(catalog: &Catalog, cf: Cf) -> Vec<KeyRange> {
     unused
 }
 
-/// Lists the files that have much data of dropped collections and indexes. A range tombstone counts
-/// as one entry, so only the size of the `unused` ranges reveals what it hides.
+/// Lists the files that have much data of dropped collections, generations and indexes. A range
+/// tombstone counts as one entry, so only the size of the `unused` ranges reveals what it hides.
 fn find_deleted_ranges(
     snapshot: &dyn KvSnapshot,
     cf: Cf,

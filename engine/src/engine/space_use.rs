@@ -7,7 +7,7 @@ use crate::catalog::snapshots::SnapshotPins;
 use crate::query::view::{QueryError, StateView};
 use crate::storage::dead_bytes::take_share;
 use crate::storage::kv::Cf;
-use crate::storage::state::{DOC, INDEX, META, keys};
+use crate::storage::state::{self, DOC, INDEX, META, keys};
 
 /// The estimated bytes in the state's files, after compression. Unflushed writes are not counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,11 +51,21 @@ impl Engine {
             }
         }
 
+        // The retired generations, and whether only snapshots need each.
+        let mut retired = Vec::new();
+        let generations = view.generations();
+        for id in generations.list_retiring().filter(|id| !dropped.contains(id)) {
+            let watermark = state::watermark(snapshot, id)?;
+            let all = generations.list_retired(id).iter();
+            retired.extend(all.map(|it| (it.id.range(), it.lifetime().end <= watermark)));
+        }
+
+        let files = &**generations.files();
         let mut space = StateSpace::default();
         for (cf, family) in (0..).map(Cf).zip(current.store.list_files()) {
             let measure = |id: u32| {
                 let from = keys::collection_prefix(id);
-                measure_flushed(snapshot, cf, &from, &keys::collection_end(id))
+                measure_flushed(files, cf, &from, &keys::collection_end(id))
             };
             // The parts are estimates, so each gets at most what the earlier ones have left.
             let mut rest = family.count_bytes();
@@ -72,6 +82,12 @@ impl Engine {
                 space.dropped += take(measure(*id)?);
             }
             space.dead += take(dead.count_family_bytes(cf));
+            if cf == DOC || cf == INDEX {
+                for ((from, to), is_expired) in &retired {
+                    let part = if *is_expired { &mut space.snapshots } else { &mut space.history };
+                    *part += take(measure_flushed(files, cf, from, to)?);
+                }
+            }
             match cf {
                 DOC => space.rows += take(u64::MAX),
                 INDEX => space.indexes += take(u64::MAX),

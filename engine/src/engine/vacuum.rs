@@ -10,10 +10,12 @@ use super::dropped_collections::{delete_keys, list_unpurged};
 use super::readers::OpenViews;
 use super::reclaim::CompactionResult;
 use super::state_pairs::KEYS_END;
+use crate::catalog::snapshots::SnapshotPins;
 use crate::catalog::vacuum::VacuumScope;
+use crate::query::view::StateView;
 use crate::storage::error::Error;
 use crate::storage::kv::{Cf, FamilyFiles, WriteBatch};
-use crate::storage::state::{COLLECTION_FAMILIES, META, keys, record};
+use crate::storage::state::{self, COLLECTION_FAMILIES, META, keys, record};
 
 /// The maximum size of the files in one slice. Each slice can cost a flush.
 const SLICE_BYTES_MAX: u64 = 1 << 30;
@@ -65,6 +67,7 @@ impl Engine {
     pub fn begin_vacuum(&self) -> Result<OpenViews, Error> {
         self.with_store(|store| {
             while self.collect_batch()? {}
+            self.erase_unpinned_rows()?;
             // A dropped collection may still wait for its files to be deleted. That could uncover
             // values behind this vacuum, so leave the files to the compaction.
             let _collecting = self.collecting.lock();
@@ -73,6 +76,23 @@ impl Engine {
             }
             Ok(OpenViews::of(store))
         })
+    }
+
+    /// Deletes the truncated rows whose history has expired and that no snapshot contains.
+    fn erase_unpinned_rows(&self) -> Result<(), Error> {
+        let current = self.current();
+        let view = StateView::new(&current, self.limits().clone())?;
+        let (snapshot, catalog) = view.storage();
+        let pins = SnapshotPins::load(snapshot, catalog, &current.snapshot_index)?;
+        let generations = view.generations();
+        for table in generations.list_retiring() {
+            let watermark = state::watermark(snapshot, table)?;
+            let retired = generations.list_retired(table).iter();
+            for expired in retired.filter(|it| it.lifetime().end <= watermark) {
+                expired.erase_unpinned(&*current.store, &**generations.files(), pins.of(table))?;
+            }
+        }
+        Ok(())
     }
 
     /// Rewrites the next slice of `cursor` without deleted and overwritten values, if that writes

@@ -19,6 +19,7 @@ use crate::query::view::StateView;
 use crate::storage::document_cache::DocumentCache;
 use crate::storage::error::Error;
 use crate::storage::event_revisions::EventRevisions;
+use crate::storage::generations::GenerationStore;
 use crate::storage::kv::KvStore;
 use crate::storage::retained_versions::RetainedVersions;
 use crate::storage::shared_dir::SharedDir;
@@ -27,7 +28,10 @@ use crate::storage::state::keys::doc_id;
 use crate::storage::state::record::DocumentRecord;
 
 pub(crate) struct EngineState {
+    /// The files. The rows of a truncated table can be found only through `tables`.
     pub(crate) store: Arc<dyn KvStore>,
+    /// The same store, for reading and writing rows.
+    pub(crate) tables: Arc<GenerationStore>,
     /// The counters as of the last batch written.
     pub(crate) meta: Arc<StateMeta>,
     pub(crate) catalog: Arc<Catalog>,
@@ -51,6 +55,7 @@ impl EngineState {
     pub(crate) fn followed_by(&self, meta: StateMeta, catalog: Arc<Catalog>) -> Self {
         Self {
             store: self.store.clone(),
+            tables: self.tables.clone(),
             meta: Arc::new(meta),
             catalog,
             view: SharedView::default(),
@@ -72,7 +77,7 @@ impl EngineState {
     pub(crate) fn document(&self, key: &[u8]) -> Result<Option<DocumentRecord>, Error> {
         let bytes = match self.document_cache.get(key) {
             Some(cached) => Some(cached),
-            None => self.store.get(DOC, key)?.map(Bytes::from),
+            None => self.tables.get(DOC, key)?.map(Bytes::from),
         };
         Ok(bytes.map(|bytes| DocumentRecord::decode(doc_id(key), bytes)).transpose()?)
     }
@@ -94,7 +99,7 @@ impl EngineState {
             .filter(|(_, cached)| cached.is_none())
             .map(|(key, _)| *key)
             .collect();
-        let mut stored = self.store.snapshot().get_many(DOC, &uncached_keys)?.into_iter();
+        let mut stored = self.tables.snapshot().get_many(DOC, &uncached_keys)?.into_iter();
         let bytes = cached
             .into_iter()
             .map(|cached| cached.or_else(|| stored.next().flatten().map(Bytes::from)));

@@ -6,9 +6,11 @@
 //! which it does ahead of its first write there.
 
 use super::error::Error;
+use super::generations::GenerationSnapshot;
 use super::kv::KvSnapshot;
+use super::row_events::{EventPosition, RowEvent, RowEvents};
 use super::state::record::{ChangeRecord, HistoryRecord};
-use super::state::{CHANGE, DOC, HISTORY, keys};
+use super::state::{DOC, HISTORY, keys};
 
 /// Whether `event`, of the batch `batch_revision`, is the transaction's first one for its document.
 pub(crate) fn is_first_write(
@@ -34,18 +36,14 @@ pub(crate) fn is_first_write(
 /// arguments are its ID, whether it existed before the batches, and whether it exists now.
 /// `snapshot` must include the hidden writes.
 pub(crate) fn visit_written_documents(
-    snapshot: &dyn KvSnapshot,
+    snapshot: &GenerationSnapshot,
     collection: u32,
     before: u64,
     mut visit: impl FnMut(&str, bool, bool),
 ) -> Result<(), Error> {
-    let from = keys::change(collection, before + 1, 0);
-    let to = keys::collection_end(collection);
-    let mut scan = snapshot.scan(CHANGE, &from, &to, false);
-    while let Some((key, value)) = scan.next()? {
-        let (revision, _) =
-            keys::change_parts(key).ok_or_else(|| Error::malformed("a change", "corrupt key"))?;
-        let event = ChangeRecord::decode(value)?;
+    let from = EventPosition::at(keys::change(collection, before + 1, 0));
+    let mut events = RowEvents::open(snapshot, snapshot, &from, &keys::collection_end(collection));
+    while let Some(RowEvent { revision, change: event, .. }) = events.next()? {
         if is_first_write(snapshot, collection, before, revision, &event)? {
             let id = std::str::from_utf8(&event.id).map_err(|e| Error::malformed("a change", e))?;
             let exists = snapshot.get(DOC, &keys::doc(collection, &event.id))?.is_some();

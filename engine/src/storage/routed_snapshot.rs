@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::storage::kv::{Cf, KeyRange, KeyValue, KvScan, KvSnapshot, Result, UnflushedData};
+use crate::storage::kv::{
+    Cf, EmptyScan, KeyRange, KeyValue, KvScan, KvSnapshot, Result, UnflushedData,
+};
 use crate::storage::state::{META, keys};
 
 /// Sends each read to the snapshot for the collection in its key. In the `meta` column family, only
@@ -61,21 +63,9 @@ impl KvSnapshot for RoutedSnapshot {
         if cf == META {
             return self.base.scan(cf, from, to, reverse);
         }
-        let mut bounds = self.list_boundaries(from, to);
-        if bounds.is_empty() {
-            return self.route(cf, from).scan(cf, from, to, reverse);
-        }
-        // Split the range wherever the route changes, and scan each part in its own snapshot.
-        bounds.insert(0, from.to_vec());
-        bounds.push(to.to_vec());
-        let mut remaining = Vec::new();
-        for part in bounds.windows(2) {
-            remaining.push(self.route(cf, &part[0]).scan(cf, &part[0], &part[1], reverse));
-        }
-        if !reverse {
-            remaining.reverse();
-        }
-        Box::new(ConcatenatedScan { remaining, key: Vec::new(), value: Vec::new() })
+        scan_in_parts(from, to, self.list_boundaries(from, to), reverse, |from, to| {
+            self.route(cf, from).scan(cf, from, to, reverse)
+        })
     }
 
     fn scan_ranges<'a>(&'a self, cf: Cf, ranges: Vec<KeyRange>) -> Box<dyn KvScan + 'a> {
@@ -86,9 +76,9 @@ impl KvSnapshot for RoutedSnapshot {
             let source = self.route(cf, from);
             return source.scan_ranges(cf, ranges);
         }
-        let remaining =
-            ranges.iter().rev().map(|(from, to)| self.scan(cf, from, to, false)).collect();
-        Box::new(ConcatenatedScan { remaining, key: Vec::new(), value: Vec::new() })
+        concatenate_scans(
+            ranges.into_iter().map(move |(from, to)| self.scan(cf, &from, &to, false)),
+        )
     }
 
     fn in_memory(&self) -> Arc<dyn KvSnapshot> {
@@ -97,24 +87,52 @@ impl KvSnapshot for RoutedSnapshot {
     }
 }
 
+/// Splits `from..to` at the ascending `boundaries` inside it, and scans each part with `open`.
+pub(super) fn scan_in_parts<'a>(
+    from: &[u8],
+    to: &[u8],
+    mut boundaries: Vec<Vec<u8>>,
+    reverse: bool,
+    open: impl Fn(&[u8], &[u8]) -> Box<dyn KvScan + 'a>,
+) -> Box<dyn KvScan + 'a> {
+    if boundaries.is_empty() {
+        return open(from, to);
+    }
+    boundaries.insert(0, from.to_vec());
+    boundaries.push(to.to_vec());
+    let mut scans: Vec<_> = boundaries.array_windows().map(|[from, to]| open(from, to)).collect();
+    if reverse {
+        scans.reverse();
+    }
+    concatenate_scans(scans.into_iter())
+}
+
 /// Returns the results of several scans, one scan after another.
-struct ConcatenatedScan<'a> {
-    /// A stack with the running scan on top.
-    remaining: Vec<Box<dyn KvScan + 'a>>,
+pub(super) fn concatenate_scans<'a>(
+    remaining: impl Iterator<Item = Box<dyn KvScan + 'a>> + 'a,
+) -> Box<dyn KvScan + 'a> {
+    let running = Box::new(EmptyScan);
+    Box::new(ConcatenatedScan { running, remaining, key: Vec::new(), value: Vec::new() })
+}
+
+struct ConcatenatedScan<'a, Scans> {
+    running: Box<dyn KvScan + 'a>,
+    remaining: Scans,
     key: Vec<u8>,
     value: Vec<u8>,
 }
 
-impl KvScan for ConcatenatedScan<'_> {
+impl<'a, Scans: Iterator<Item = Box<dyn KvScan + 'a>>> KvScan for ConcatenatedScan<'a, Scans> {
     fn next(&mut self) -> Result<Option<KeyValue<'_>>> {
-        while let Some(scan) = self.remaining.last_mut() {
-            if let Some((key, value)) = scan.next()? {
+        loop {
+            if let Some((key, value)) = self.running.next()? {
                 key.clone_into(&mut self.key);
                 value.clone_into(&mut self.value);
                 return Ok(Some((self.key.as_slice(), self.value.as_slice())));
             }
-            self.remaining.pop();
+            self.running = Box::new(EmptyScan);
+            let Some(next) = self.remaining.next() else { return Ok(None) };
+            self.running = next;
         }
-        Ok(None)
     }
 }

@@ -96,7 +96,7 @@ impl HiddenLog {
     fn add_batch(&mut self, batch: &proto::HiddenBatch) -> Result<(), String> {
         let id = batch.collection_id;
         let cleared = match &batch.action {
-            Some(Action::Clear(clear)) => self.list_deletions(id, clear),
+            Some(Action::Truncate(_)) => self.list_deletions(id),
             _ => Vec::new(),
         };
         match (&batch.action, self.marks.get_mut(&id)) {
@@ -104,7 +104,7 @@ impl HiddenLog {
                 self.marks.insert(id, Vec::new());
             }
             (Some(Action::Write(writes)), Some(batches)) => batches.push(writes.effects.clone()),
-            (Some(Action::Clear(_)), Some(batches)) => {
+            (Some(Action::Truncate(_)), Some(batches)) => {
                 self.truncation_batches += 1;
                 batches.push(cleared);
             }
@@ -122,7 +122,7 @@ impl HiddenLog {
 
     /// Expands a batch of `TRUNCATE` into deletions of single rows, including rows that earlier
     /// hidden batches have written.
-    fn list_deletions(&self, collection_id: u32, clear: &proto::HiddenClear) -> Vec<proto::Effect> {
+    fn list_deletions(&self, collection_id: u32) -> Vec<proto::Effect> {
         let visible = self.read_rows(u64::MAX).into_keys();
         let mut stored: BTreeSet<Bytes> = visible
             .filter(|(table, _)| self.tables.get(&collection_id) == Some(table))
@@ -135,7 +135,7 @@ impl HiddenLog {
                 _ => continue,
             };
         }
-        let ids = stored.split_off(&clear.first_id).into_iter().take(clear.row_count as usize);
+        let ids = stored.into_iter();
         ids.map(|id| proto::DeleteDoc { collection_id, id, ..Default::default() })
             .map(|delete| proto::Effect { kind: Some(Kind::DeleteDoc(delete)) })
             .collect()

@@ -137,6 +137,33 @@ impl HiddenLogWriter {
         self.apply_hidden(Action::Write(proto::HiddenWrites { effects: to_effects(kinds) }));
     }
 
+    /// Truncates the collection. A replica does so row by row, with the batch of feature level 11,
+    /// and both must then show the same rows, index entries and histories.
+    fn truncate(&mut self) {
+        let log = self.log.clone();
+        let node = TestEngine::new();
+        node.apply(&log, log.len() as u64);
+        let mut replica = Self { node, log, ..Self::new(0, self.collection_id) };
+        let stored = self.dump_store();
+        let count = |family: Cf| stored.iter().filter(|(cf, ..)| *cf == family).count() as u32;
+        let clear = proto::HiddenClear {
+            row_count: count(DOC),
+            entry_count: count(INDEX),
+            ..Default::default()
+        };
+        replica.apply_hidden(Action::Clear(clear));
+        self.apply_hidden(Action::Truncate(true));
+        self.rows.clear();
+
+        let counts_key = keys::collection_counts(self.collection_id);
+        let [expected, found] = [&replica, &*self].map(|writer| {
+            let mut pairs = writer.dump_store();
+            pairs.retain(|(cf, key, _)| *cf != CHANGE && *key != counts_key);
+            pairs
+        });
+        assert_eq!(found, expected);
+    }
+
     /// Returns all stored data and the collection's counters. Also checks that forward scans,
     /// reverse scans and point lookups agree.
     fn dump(&self, snapshot: &dyn KvSnapshot) -> Pairs {
@@ -150,6 +177,12 @@ impl HiddenLogWriter {
                 assert_eq!(scan(snapshot, cf, key, &next, true), pairs[position..=position]);
                 if matches!(cf, DOC | INDEX) {
                     assert_eq!(scan(snapshot, cf, &next, &[u8::MAX], false), pairs[position + 1..]);
+                }
+                if cf == HISTORY {
+                    let (id, _) = keys::history_parts(key).unwrap();
+                    let end = keys::history_end(keys::doc_collection(key), id);
+                    let older = pairs[position..].iter().take_while(|(_, key, _)| *key < end);
+                    assert!(scan(snapshot, cf, key, &end, false).iter().eq(older));
                 }
             }
             all.extend(pairs);
@@ -165,7 +198,7 @@ impl HiddenLogWriter {
     }
 
     fn dump_store(&self) -> Pairs {
-        self.dump(&*self.node.engine().current().store.snapshot())
+        self.dump(&*self.node.engine().current().tables.snapshot())
     }
 
     /// Checks that `view` contains exactly `expected`, also when each document is read through the
@@ -192,7 +225,11 @@ impl HiddenLogWriter {
         for round in 0..16 {
             if round < 8 && !self.dice.once_in(3) {
                 savepoints.push((self.dump_store(), self.rows.clone()));
-                self.write_hidden();
+                if !self.rows.is_empty() && self.dice.once_in(5) {
+                    self.truncate();
+                } else {
+                    self.write_hidden();
+                }
             } else if (round < 8 || !commits)
                 && let Some((pairs, rows)) = savepoints.pop()
             {

@@ -97,13 +97,6 @@ impl WriteJournal {
         }
     }
 
-    /// Whether a row or index entry of `collection` may have changed since the journal began.
-    pub(in crate::decide) fn may_have_changed(&self, collection: u32) -> bool {
-        self.barrier > 0
-            || self.hidden_commits.contains_key(&collection)
-            || self.keys.keys().any(|(_, written)| *written == collection)
-    }
-
     /// Whether a command with these effects would conflict with `reads`.
     pub(in crate::decide) fn would_conflict(&self, effects: &[Effect], reads: &ReadSet) -> bool {
         let revision = 1;
@@ -162,6 +155,7 @@ impl WriteJournal {
                 Kind::NewSession(_)
                 | Kind::HiddenBatch(_)
                 | Kind::ForgetRange(_)
+                | Kind::DiscardGeneration(_)
                 | Kind::RewriteDoc(_)
                 | Kind::Watermark(_)
                 | Kind::ForgetIdempotency(_)

@@ -156,13 +156,6 @@ impl Decider {
         Err(CommandDeferral::WritingBatches { effect_bytes: plan.effect_bytes })
     }
 
-    /// Whether `table` may have changed since the run that truncates it was validated, through a
-    /// write that could not be held. The run's batches could then name rows that no longer exist.
-    pub(in crate::decide) fn is_truncation_outdated(&self, table: u32) -> bool {
-        self.batched.as_ref().is_some_and(|batched| batched.run.hidden.has_marked(table))
-            && self.journal.as_ref().is_none_or(|journal| journal.may_have_changed(table))
-    }
-
     /// Stages the commit of the run whose batches are applied, and releases its locks. The caller
     /// must accept the returned decision. If a write that could not be held has conflicted with the
     /// run, this instead returns the writes to hold during a retry.

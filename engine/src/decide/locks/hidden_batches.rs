@@ -88,13 +88,12 @@ impl OwnerBatches {
         self.decided.len() > self.kept_count || !self.queued.is_empty()
     }
 
-    /// Whether the next batch can be decided before `previous` is applied. Two writes or two clears
-    /// can overlap, because they change different rows. All other batches depend on the state
-    /// before them.
+    /// Whether the next batch can be decided before `previous` is applied. Two writes can overlap,
+    /// because they change different rows. All other batches depend on the state before them.
     fn can_overlap(&self, previous: &BatchInFlight) -> bool {
         self.decided.len() == self.kept_count
             && self.queued.front().is_some_and(|next| {
-                matches!(next.action, BatchAction::Write { .. } | BatchAction::Clear(..))
+                matches!(next.action, BatchAction::Write { .. })
                     && discriminant(&next.action) == previous.kind
             })
     }

@@ -10,11 +10,13 @@ use crate::decide::base::error::DecideError;
 use crate::decide::base::{CommitStamp, DONE, OperationDecision, times};
 use crate::decide::overlay::Overlay;
 use crate::storage::error::Error;
+use crate::storage::generations::{decode_generations, is_expired};
 use crate::storage::state::keys;
 
 /// Advances the collections' watermarks: the revisions below which history can be deleted. A
 /// watermark never decreases or exceeds the current revision. It is never within the range of a
 /// large transaction, whose history a rollback and the change feed need as a whole.
+/// Also deletes the ranges and the retired generations that have expired.
 pub(in crate::decide) fn advance_watermarks(
     overlay: &mut Overlay,
     marks: &proto::AdvanceWatermarks,
@@ -32,7 +34,11 @@ pub(in crate::decide) fn advance_watermarks(
         if overlay.raise_watermark(&watermark)? {
             effects.push(Effect { kind: Some(Kind::Watermark(watermark)) });
         }
-        if overlay.catalog().marks().list_committed(collection_id).is_empty() {
+        let generations = overlay.get_meta(&keys::generations(collection_id))?;
+        let generations = decode_generations(&generations.unwrap_or_default());
+        let retired = generations.map_err(Error::from)?.retired;
+        if retired.is_empty() && overlay.catalog().marks().list_committed(collection_id).is_empty()
+        {
             continue;
         }
         let pins = list_pins(overlay, collection_id)?;
@@ -40,6 +46,11 @@ pub(in crate::decide) fn advance_watermarks(
         {
             let forget = proto::ForgetRange { collection_id, commit_revision };
             effects.push(Effect { kind: Some(Kind::ForgetRange(forget)) });
+        }
+        for generation in retired.iter().filter(|it| is_expired(it, revision, &pins)) {
+            let retired_revision = generation.retired_revision;
+            let discard = proto::DiscardGeneration { collection_id, retired_revision };
+            effects.push(Effect { kind: Some(Kind::DiscardGeneration(discard)) });
         }
     }
     Ok(OperationDecision::Internal { effects, result: DONE })

@@ -40,8 +40,8 @@ const SYSTEM_DATA_COLLECTIONS: [&str; 9] = [
 ];
 /// No single command needs this much, so with more headroom commands are not examined.
 const AMPLE_BYTES: u64 = 1 << 30;
-/// The most that a large deletion keeps free for its remaining batches and its rollback. Beyond
-/// that, compaction frees space while they run.
+/// The most that a large deletion keeps free for its rollback. Beyond that, compaction frees space
+/// while the rollback runs.
 const SPARE_BYTES_MAX: u64 = 512 << 20;
 
 pub(in crate::decide) fn refuse_for_disk_space() -> Refusal {
@@ -198,23 +198,16 @@ impl Overlay {
             && added.any(|it| it.state() == IndexState::Building && it.replaces == 0)
     }
 
-    /// The demand of a hidden batch that needs `bytes`, and whose statement is known to need
-    /// `following_bytes` after it. A rollback copies the deleted rows back, so it needs as much
-    /// space as the deletion.
-    pub(super) fn count_batch_demand(
-        &mut self,
-        batch: &BatchSummary,
-        bytes: u64,
-        following_bytes: u64,
-    ) -> DiskDemand {
+    /// The demand of a hidden batch that needs `bytes`. A rollback copies the deleted rows back, so
+    /// it needs as much space as the deletion.
+    pub(super) fn count_batch_demand(&mut self, batch: &BatchSummary, bytes: u64) -> DiskDemand {
         // The updates that follow from a deletion can reach the log before it.
         let only_shrinks = batch.replaced_count > 0 && batch.balance_bytes <= 0;
         if !only_shrinks && batch.balance_bytes + self.sum_batch_balances() >= 0 {
             return DiskDemand::Growth { bytes };
         }
         self.spill.deletion_bytes += bytes;
-        let rollback_bytes = self.spill.deletion_bytes + following_bytes;
-        let spare_bytes = (following_bytes + rollback_bytes).min(SPARE_BYTES_MAX);
+        let spare_bytes = self.spill.deletion_bytes.min(SPARE_BYTES_MAX);
         DiskDemand::Deletion { bytes, spare_bytes }
     }
 }

@@ -469,7 +469,7 @@ impl Overlay {
             return (state.view.revision(), state.snapshot.clone());
         }
         let current = self.engine.current();
-        (current.meta.revision, self.catalog.marks().hide(current.store.snapshot()))
+        (current.meta.revision, self.catalog.marks().hide(current.tables.snapshot()))
     }
 
     pub(super) fn get_meta(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {

@@ -23,6 +23,8 @@ use crate::decide::write::audit::DocumentWrites;
 use crate::decide::xmin::RunXmin;
 use crate::document::index::CompiledIndex;
 use crate::storage::error::Error;
+use crate::storage::generations::GenerationSnapshot;
+use crate::storage::kv::KvSnapshot;
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{META, collection_counts};
 
@@ -108,9 +110,14 @@ impl Overlay {
         Arc::make_mut(&mut self.catalog).marks_mut()
     }
 
+    /// The latest applied state, including the hidden batches of all transactions.
+    pub(in crate::decide) fn snapshot_hidden_writes(&self) -> GenerationSnapshot {
+        self.engine.current().tables.snapshot_generations()
+    }
+
     /// The size of the documents of a marked collection, including its applied batches.
     pub(in crate::decide) fn read_marked_bytes(&self, collection: u32) -> Result<u64, Error> {
-        let stored = self.engine.current().store.snapshot();
+        let stored = self.snapshot_hidden_writes();
         Ok(collection_counts(&|key| stored.get(META, key), collection)?.bytes)
     }
 
@@ -305,7 +312,7 @@ impl Overlay {
         let effect_bytes = effects.iter().map(Message::encoded_len).sum();
         self.spill.effect_bytes += effect_bytes;
         let bytes = estimate_disk_bytes(effect_bytes, summary.version_bytes);
-        let demand = self.count_batch_demand(&summary, bytes, 0);
+        let demand = self.count_batch_demand(&summary, bytes);
         let indexes = if self.can_reindex_batches(summary.collection) {
             BatchIndexes::Provisional
         } else if indexes_stamps(self.catalog(), summary.collection) {

@@ -7,7 +7,8 @@ use super::Overlay;
 use crate::decide::base::error::DecideError;
 use crate::decide::base::refusal;
 use crate::storage::error::Error;
-use crate::storage::state::{CHANGE, keys, record};
+use crate::storage::state::stored_event::StoredEvent;
+use crate::storage::state::{CHANGE, keys};
 
 /// The documents of a collection that changed after `revision` in the applied state.
 /// [`Overlay::pending_since`] has the unapplied changes.
@@ -53,15 +54,15 @@ pub(in crate::decide) fn list_written(
     let (mut ids, mut events) = (BTreeSet::new(), 0);
     while let Some((_, value)) = scan.next().map_err(Error::from)? {
         events += 1;
-        if events > events_max {
-            return Err(refusal(
-                "prepared_too_early",
-                "too many documents changed after the request was prepared: retry the request",
-            )
-            .into());
-        }
-        let id =
-            String::from_utf8(record::ChangeRecord::decode(value).map_err(Error::from)?.id.into());
+        let event = match StoredEvent::decode(value).map_err(Error::from)? {
+            StoredEvent::Row(event) if events <= events_max => event,
+            _ => {
+                let detail =
+                    "too many documents changed after the request was prepared: retry the request";
+                return Err(refusal("prepared_too_early", detail).into());
+            }
+        };
+        let id = String::from_utf8(event.id.into());
         ids.insert(id.map_err(|e| Error::malformed("a change", e))?);
     }
     // Check again, because history below a watermark can be removed during the scan.

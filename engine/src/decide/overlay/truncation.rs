@@ -1,31 +1,28 @@
-//! *Clears* a table for `TRUNCATE`: deletes its stored rows by
-//! [hidden batches](crate::decide::hidden) that name only a first key and a count.
+//! *Clears* a table for `TRUNCATE`: empties it by one [hidden batch](crate::decide::hidden) that
+//! retires its [storage generation](crate::storage::generations).
 //!
 //! The table is *marked* first, so that other readers still see its rows until the commit. An
-//! interactive transaction waits until the batches are applied. A detached run, which executes one
-//! command on a snapshot, only plans them and then reads the table as empty. Its batches are
+//! interactive transaction waits until the batch is applied. A detached run, which executes one
+//! command on a snapshot, only plans it and then reads the table as empty. Its batches are
 //! written once the run is validated (`detached/batched.rs`).
 
 use std::sync::Arc;
 
-use aerodb_proto::{HiddenClear, IndexCounts};
+use aerodb_proto::FEATURE_LEVEL_12;
 use aerodb_sql::LockMode;
-use bytes::Bytes;
-use prost::Message;
 
 use super::{BatchSummary, Overlay};
 use crate::base::hash_maps::DocKey;
 use crate::catalog::is_system;
 use crate::decide::base::error::DecideError;
 use crate::decide::base::refusal;
-use crate::decide::hidden::{BATCH_BYTES, BATCH_ROWS_MAX, BatchAction};
+use crate::decide::hidden::{BATCH_BYTES, BatchAction};
 use crate::decide::locks::LockTarget;
-use crate::decide::overlay::quota::measure_growth;
 use crate::storage::error::Error;
+use crate::storage::generations::RETIRED_GENERATIONS_MAX;
 use crate::storage::kv::KvSnapshot;
-use crate::storage::state::marks::read_counters;
 use crate::storage::state::record::DocumentRecord;
-use crate::storage::state::{self, DOC, INDEX, META, keys};
+use crate::storage::state::{self, META};
 
 /// A table is normally worth clearing by batches if its row count exceeds
 /// `transaction_memory_rows_max` divided by this number.
@@ -34,83 +31,10 @@ const CLEARED_ROWS_DIVISOR: usize = 200;
 /// The *base* of a staged row, which is the stored version that it replaces. Clearing the table
 /// removes the base from the row, so it is saved here for a rollback.
 pub(super) struct ClearedBase {
-    /// The position of the first batch that cleared the table.
+    /// The position of the batch that cleared the table.
     batch: usize,
     key: DocKey,
     base: DocumentRecord,
-}
-
-/// Returns the total number of entries in all indexes of `table`, according to their counters.
-fn count_entries(stored: &dyn KvSnapshot, table: u32) -> Result<u64, Error> {
-    let mut count = 0;
-    for counter in read_counters(stored, table)? {
-        if keys::index_counts_parts(&counter.key).is_some() {
-            let counts = IndexCounts::decode(counter.value);
-            count += counts.map_err(|e| Error::malformed("index statistics", e))?.entries;
-        }
-    }
-    Ok(count)
-}
-
-/// Divides the rows and index entries of `table` into batches, and passes each batch to `queue`
-/// with the change in size that quotas count. Every batch must contain a row, so the index entries
-/// are spread evenly over the rows.
-fn plan_batches(
-    stored: &dyn KvSnapshot,
-    table: u32,
-    entry_count: u64,
-    mut queue: impl FnMut(HiddenClear, i64),
-) -> Result<(), Error> {
-    let row_count = state::collection_counts(&|key| stored.get(META, key), table)?.documents;
-    // A scan of an empty table would only skip tombstones.
-    if row_count == 0 {
-        return Ok(());
-    }
-    let entries_per_row = entry_count.div_ceil(row_count);
-    let prefix = keys::collection_prefix(table);
-    let end = keys::collection_end(table);
-    let mut rows = stored.scan(DOC, &prefix, &end, false);
-    // This becomes `None` once the scan has ended.
-    let mut entries = Some(stored.scan(INDEX, &prefix, &end, false));
-    // Returns the size of the entries that it has added.
-    let mut add_entries = |batch: &mut HiddenClear, count_max: u64| -> Result<usize, Error> {
-        let Some(mut scan) = entries.take() else { return Ok(0) };
-        let mut bytes = 0;
-        for _ in 0..count_max {
-            let Some((key, value)) = scan.next()? else { return Ok(bytes) };
-            if batch.entry_count == 0 {
-                batch.first_entry = Bytes::copy_from_slice(&key[prefix.len()..]);
-            }
-            batch.entry_count += 1;
-            bytes += key.len() + value.len();
-        }
-        entries = Some(scan);
-        Ok(bytes)
-    };
-
-    let mut batch = HiddenClear::default();
-    let mut bytes = 0;
-    let mut growth_bytes = 0;
-    while let Some((key, value)) = rows.next()? {
-        if bytes >= BATCH_BYTES || batch.row_count as usize == BATCH_ROWS_MAX {
-            queue(std::mem::take(&mut batch), std::mem::take(&mut growth_bytes));
-            bytes = 0;
-        }
-        if batch.row_count == 0 {
-            batch.first_id = Bytes::copy_from_slice(keys::doc_id(key));
-        }
-        batch.row_count += 1;
-        growth_bytes +=
-            measure_growth(Some(&DocumentRecord::decode(keys::doc_id(key), value.to_vec())?), None);
-        bytes += key.len() + value.len() + add_entries(&mut batch, entries_per_row)?;
-    }
-    if batch.row_count > 0 {
-        // The last batch takes all remaining entries, because the counter of an inconsistent index
-        // can be too low.
-        add_entries(&mut batch, u64::MAX)?;
-        queue(batch, growth_bytes);
-    }
-    Ok(())
 }
 
 impl Overlay {
@@ -123,7 +47,10 @@ impl Overlay {
         } else {
             self.can_mark_for_commit(table)
         };
-        !is_system(&record.name) && can_use_batches
+        can_use_batches
+            && !is_system(&record.name)
+            && self.feature_level() >= FEATURE_LEVEL_12
+            && self.snapshot_hidden_writes().list_retired(table).len() < RETIRED_GENERATIONS_MAX
     }
 
     /// Whether a mark on `table` could affect later statements of the transaction: they would read
@@ -176,8 +103,7 @@ impl Overlay {
         if self.locks.conflict.is_some() {
             return Err(self.locks.stop().into());
         }
-        // Wait for the transaction's earlier batches, so that the new ones are planned from the
-        // current rows. A batch that names rows that are not stored would make apply fail.
+        // Wait for the transaction's earlier batches, so that the table's counters include them.
         self.read_own_batches()
     }
 
@@ -195,7 +121,7 @@ impl Overlay {
         self.spill.is_view_outdated = false;
     }
 
-    /// Marks `table`, and queues the batches that delete its stored rows. The transaction's staged
+    /// Marks `table`, and queues the batch that removes its stored rows. The transaction's staged
     /// rows in that table remain, and from now on count as inserts.
     pub(in crate::decide) fn clear_stored_rows(&mut self, table: u32) -> Result<(), DecideError> {
         if !self.spill.can_plan_clears {
@@ -207,30 +133,23 @@ impl Overlay {
             return Err(refusal("internal", "only a transaction can clear a table").into());
         };
 
-        // Read the counters from the store's latest snapshot, because a scan of them in `stored`
-        // would miss the transaction's own batches.
-        let entry_count = count_entries(&*self.engine.current().store.snapshot(), table)?;
+        let counts = state::collection_counts(&|key| stored.get(META, key), table)?;
 
         self.log.earlier_keys.get_mut().clear();
         let batch = self.hidden.batches.len();
-        let mut planned = Vec::new();
-        let plan = |clear: HiddenClear, growth_bytes: i64| planned.push((clear, growth_bytes));
-        // The scan need not be recorded as a read, because the whole table is locked or validated.
-        stored.read_unrecorded(|| plan_batches(&*stored, table, entry_count, plan))?;
-
-        // Each batch copies up to the batch size to history, although its log entry is small.
-        let mut following_bytes = (planned.len() * BATCH_BYTES) as u64;
-        for (clear, growth_bytes) in planned {
+        if counts.documents > 0 {
+            // Quotas do not count the digits of revisions as growth.
+            let digits = self.spill.first_revision.checked_ilog10().map_or(1, |log| log + 1);
+            let freed_bytes = counts.bytes.saturating_sub(counts.documents * u64::from(digits));
             let summary = BatchSummary {
                 collection: table,
-                replaced_count: clear.row_count as usize,
-                growth_bytes,
-                balance_bytes: growth_bytes,
+                replaced_count: counts.documents as usize,
+                growth_bytes: -freed_bytes.cast_signed(),
+                // This is a deletion, but it frees no disk space for the transaction's inserts.
+                balance_bytes: -1,
                 ..BatchSummary::default()
             };
-            following_bytes -= BATCH_BYTES as u64;
-            let demand = self.count_batch_demand(&summary, BATCH_BYTES as u64, following_bytes);
-            self.queue_batch(BatchAction::Clear(clear, demand), summary);
+            self.queue_batch(BatchAction::Truncate, summary);
         }
         for (key, staged) in self.staged.iter_mut().filter(|(key, _)| key.0 == table) {
             if let Some(base) = staged.base.take() {

@@ -6,6 +6,7 @@
 
 mod column_cache;
 mod definitions;
+mod generations;
 mod hazards;
 mod hermitage;
 pub(super) mod hidden;

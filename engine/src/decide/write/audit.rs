@@ -184,7 +184,7 @@ pub(in crate::decide) fn count_hidden_writes(
         if let Some(table) = overlay.catalog().by_id(id)
             && (table.audit() != AuditScope::None || table.name == USERS.name)
             && let Some(mark_revision) = overlay.hidden.find_mark_revision(id)
-            && let Some(state) = &overlay.detached
+            && overlay.detached.is_some()
         {
             let mut found = DocumentWrites { collection: table.name.clone(), ..Default::default() };
             let add = |row: &str, existed: bool, exists: bool| {
@@ -192,9 +192,7 @@ pub(in crate::decide) fn count_hidden_writes(
                     found.add(row, existed, exists);
                 }
             };
-            state.snapshot.read_unrecorded(|| {
-                visit_written_documents(&*state.snapshot, id, mark_revision - 1, add)
-            })?;
+            visit_written_documents(&overlay.snapshot_hidden_writes(), id, mark_revision - 1, add)?;
             writes.insert(id, found);
         }
     }

@@ -35,6 +35,7 @@ impl StateView {
     pub(super) fn with_snapshot(&self, snapshot: Arc<dyn crate::storage::kv::KvSnapshot>) -> Self {
         Self {
             snapshot,
+            generations: self.generations.clone(),
             marked: self.marked.clone(),
             meta: self.meta,
             catalog: self.catalog.clone(),

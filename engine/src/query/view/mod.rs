@@ -82,6 +82,7 @@ use crate::query::scan_threads::ThreadBudget;
 use crate::storage::document_cache::DocumentCache;
 use crate::storage::error::Error;
 use crate::storage::event_revisions::EventRevisions;
+use crate::storage::generations::GenerationSnapshot;
 use crate::storage::kv::KvSnapshot;
 use crate::storage::retained_versions::RetainedVersions;
 use crate::storage::shared_dir::SharedDir;
@@ -93,6 +94,8 @@ use crate::storage::state::{DOC, META, keys};
 pub struct StateView {
     /// The data, without the hidden writes of open transactions.
     snapshot: Arc<dyn KvSnapshot>,
+    /// The same data by storage generation, including hidden writes.
+    generations: GenerationSnapshot,
     marked: Option<Arc<MarkedCollections>>,
     meta: StateMeta,
     catalog: Arc<Catalog>,
@@ -143,7 +146,9 @@ pub struct CollectionStats {
 
 impl StateView {
     pub(crate) fn new(current: &EngineState, limits: Limits) -> Result<Self, Error> {
-        let (snapshot, cached) = (current.store.snapshot(), &current.catalog);
+        let generations = current.tables.snapshot_generations();
+        let snapshot = generations.clone().into_translated();
+        let cached = &current.catalog;
         let meta = snapshot
             .get(META, keys::STATE)?
             .map(|bytes| decode_meta(&bytes))
@@ -167,6 +172,7 @@ impl StateView {
             (Arc::default(), OnceLock::new(), current.generation.clone());
         Ok(Self {
             snapshot,
+            generations,
             marked,
             meta,
             catalog,
@@ -191,6 +197,11 @@ impl StateView {
     /// The counters, the catalog and the data of this view.
     pub(crate) fn share_state(&self) -> (&StateMeta, Arc<Catalog>, Arc<dyn KvSnapshot>) {
         (&self.meta, self.catalog.clone(), self.snapshot.clone())
+    }
+
+    /// The data of this view by storage generation.
+    pub(crate) fn generations(&self) -> &GenerationSnapshot {
+        &self.generations
     }
 
     /// This view with a catalog that is not committed, for planning further definitions.

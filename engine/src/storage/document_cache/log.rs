@@ -125,12 +125,12 @@ impl SegmentLog {
     }
 
     /// Appends the document of the entry at `position` to `into`. Returns false if the entry has
-    /// been overwritten or has another key.
-    pub(super) fn read(&self, position: u64, key: &[u8], into: &mut Vec<u8>) -> bool {
+    /// been overwritten, or has another key or hash.
+    pub(super) fn read(&self, position: u64, hash: u64, key: &[u8], into: &mut Vec<u8>) -> bool {
         let words = self.words(position);
         let Some(header) = CacheEntryHeader::from_words(words) else { return false };
         let key_words = key.len().div_ceil(WORD_BYTES);
-        if header.key_bytes != key.len() || header.words() > words.len() {
+        if header.hash != hash || header.key_bytes != key.len() || header.words() > words.len() {
             return false;
         }
         let (found, document) = words[HEADER_WORDS..header.words()].split_at(key_words);

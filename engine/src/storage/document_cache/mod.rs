@@ -20,6 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::state::keys;
 use log::zeroed;
 use shard::CacheShard;
 
@@ -32,6 +33,8 @@ const BYTES_PER_STAMP: usize = 4 << 10;
 const SHARDS_MAX: usize = 16;
 /// The minimum size of a shard, if there are several.
 const SHARD_BYTES_MIN: usize = 1 << 20;
+/// The number of groups of collections that can be evicted separately.
+const EVICTION_GROUPS: usize = 1 << 10;
 
 /// The latest versions of documents, with the same keys and values as in
 /// [`crate::storage::state::DOC`]. The size is bounded, and unread entries are evicted first.
@@ -53,6 +56,9 @@ pub(crate) struct DocumentCache {
     /// The write stamps: the last revision that wrote any document in each hash bucket. The length
     /// is a power of two.
     written: Box<[AtomicU64]>,
+    /// The revision at which each group of collections was last evicted. It is part of their hashes,
+    /// so changing it makes their entries unreachable.
+    evicted: Box<[AtomicU64]>,
     /// The number of misses. Hits are not counted, because all readers would contend for the
     /// counter.
     misses: AtomicU64,
@@ -69,6 +75,7 @@ impl DocumentCache {
         Self {
             shards: (0..shards).map(|_| CacheShard::new(bytes_max / shards)).collect(),
             written: zeroed((bytes_max / BYTES_PER_STAMP).next_power_of_two()),
+            evicted: zeroed(EVICTION_GROUPS),
             misses: AtomicU64::new(0),
             catalog_revision: AtomicU64::new(0),
             seed: RandomState::new().hash_one(bytes_max),
@@ -110,7 +117,12 @@ impl DocumentCache {
     /// Caches the version that the store has at revision `at`, unless it may have been replaced
     /// since.
     pub(crate) fn fill(&self, key: &[u8], document: &[u8], at: u64) {
-        let hash = self.hash(key);
+        let evicted = self.find_eviction(keys::doc_collection(key)).load(Ordering::SeqCst);
+        // The write stamps from before an eviction belong to other hashes.
+        if at < evicted {
+            return;
+        }
+        let hash = self.hash_after(evicted, key);
         // Relaxed is enough: the previous holder of the shard's lock stored its revision before
         // releasing it.
         let is_latest = || at >= self.find_write_stamp(hash).load(Ordering::Relaxed);
@@ -132,6 +144,12 @@ impl DocumentCache {
                 None => self.shard(hash).remove(hash, key),
             }
         }
+    }
+
+    /// Forgets the documents of a collection that `revision` empties, in constant time. This must
+    /// precede the [`DocumentCache::update`] of that batch.
+    pub(crate) fn evict_collection(&self, collection: u32, revision: u64) {
+        self.find_eviction(collection).store(revision, Ordering::SeqCst);
     }
 
     /// Records the catalog revision of a batch. This must precede its [`DocumentCache::update`].
@@ -172,7 +190,16 @@ impl DocumentCache {
     }
 
     fn hash(&self, key: &[u8]) -> u64 {
-        xxh3_64_with_seed(key, self.seed)
+        let evicted = self.find_eviction(keys::doc_collection(key)).load(Ordering::SeqCst);
+        self.hash_after(evicted, key)
+    }
+
+    fn hash_after(&self, evicted: u64, key: &[u8]) -> u64 {
+        xxh3_64_with_seed(key, self.seed ^ evicted)
+    }
+
+    fn find_eviction(&self, collection: u32) -> &AtomicU64 {
+        &self.evicted[collection as usize % EVICTION_GROUPS]
     }
 
     /// The shard of `hash`, chosen by bits that neither slot indexes nor slot tags use.

@@ -72,7 +72,7 @@ impl CacheShard {
             if slot == FREE {
                 return false;
             }
-            if has_tag(slot, hash) && self.log.read(slot & POSITION_MASK, key, into) {
+            if has_tag(slot, hash) && self.log.read(slot & POSITION_MASK, hash, key, into) {
                 if slot & REFERENCED == 0 {
                     // The flag is lost if the slot has changed, which is harmless.
                     let referenced = slot | REFERENCED;

@@ -122,4 +122,8 @@ impl WriteBatch {
     pub fn writes(&self) -> &[StoreWrite] {
         &self.writes
     }
+
+    pub(crate) fn writes_mut(&mut self) -> &mut [StoreWrite] {
+        &mut self.writes
+    }
 }

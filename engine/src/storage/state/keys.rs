@@ -3,10 +3,16 @@
 //! ranges.
 //!
 //! ```text
-//! doc      collection:u32 id
-//! history  collection:u32 id 0x00 !from:u64          newest first; IDs contain no NUL, so 0x00
-//! ends one change   collection:u32 revision:u64 position:u32 index    collection:u32 index:u32
-//! values id index_history  collection:u32 index:u32 values id 0x00 added:u64 meta     tag:u8 … ```
+//! doc            collection:u32 id
+//! history        collection:u32 id 0x00 !from:u64     newest first; IDs contain no NUL
+//! change         collection:u32 revision:u64 position:u32
+//! index          collection:u32 index:u32 values id
+//! index_history  collection:u32 index:u32 values id 0x00 added:u64
+//! meta           tag:u8 …
+//! ```
+//!
+//! The stored keys of a truncated table in `doc` and `index` also name a
+//! [generation](crate::storage::generations).
 
 use aerodb_proto::KeyForm;
 
@@ -43,6 +49,7 @@ const MARKS: u8 = b'm';
 const HIDDEN_UNDO: u8 = b'u';
 const BATCH_PART: u8 = b'P';
 const SQL_OBJECT: u8 = b'q';
+const GENERATIONS: u8 = b'g';
 
 fn key(parts: &[&[u8]]) -> Vec<u8> {
     parts.concat()
@@ -266,6 +273,20 @@ pub(crate) fn marks(collection: u32) -> Vec<u8> {
 
 pub(crate) fn all_marks() -> (Vec<u8>, Vec<u8>) {
     (vec![MARKS], vec![MARKS + 1])
+}
+
+/// A collection's [`aerodb_proto::TableGenerations`].
+pub(crate) fn generations(collection: u32) -> Vec<u8> {
+    key(&[&[GENERATIONS], &collection.to_be_bytes()])
+}
+
+/// The collection in a key of [`generations`], or `None` for any other key of `meta`.
+pub(crate) fn parse_generations(key: &[u8]) -> Option<u32> {
+    key.strip_prefix(&[GENERATIONS])?.try_into().ok().map(u32::from_be_bytes)
+}
+
+pub(crate) fn all_generations() -> (Vec<u8>, Vec<u8>) {
+    (vec![GENERATIONS], vec![GENERATIONS + 1])
 }
 
 /// The [`aerodb_proto::HiddenUndo`] of a write batch. Ordinals start at 0 with each mark.

@@ -11,6 +11,7 @@ pub(crate) mod packed_row;
 pub(crate) mod record;
 pub(crate) mod returned_body;
 pub(crate) mod row_cell;
+pub(crate) mod stored_event;
 
 use aerodb_proto::{CollectionCounts, IndexCounts};
 use prost::Message;

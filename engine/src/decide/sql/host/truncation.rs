@@ -1,9 +1,9 @@
 //! Empties tables for `TRUNCATE`, without firing triggers.
 //!
-//! A large table is cleared by hidden batches, which log ranges instead of rows
-//! (`overlay/truncation.rs`). For any other table, the deletion of each row is staged, within the
-//! caller's limits. Partitions are always deleted row by row, because their rows and index entries
-//! are interleaved with those of the table's other partitions.
+//! A large table begins a new storage generation (`overlay/truncation.rs`). For any other table,
+//! the deletion of each row is staged, within the caller's limits. Partitions are always deleted
+//! row by row, because their rows and index entries are interleaved with those of the table's other
+//! partitions.
 //!
 //! A top-level `TRUNCATE` also empties the SQL tables that have foreign keys to the truncated ones.
 //! It does not empty document collections that reference them. Instead, the `on_delete` rules of

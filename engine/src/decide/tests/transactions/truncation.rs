@@ -1,9 +1,9 @@
 //! Tests `TRUNCATE` in interactive transactions and in detached runs, which execute one command on
 //! a snapshot.
 //!
-//! A small table is deleted row by row in memory. A large one is cleared by *hidden batches*, which
-//! log only ranges of rows (`overlay/truncation.rs`). With `TestClients::with_early_spills`, even a
-//! SQL table with one row counts as large. `interactive.rs` describes the syntax of the scripts.
+//! A small table is deleted row by row in memory. A large one is cleared by a *hidden batch*, which
+//! retires its storage generation (`overlay/truncation.rs`). With `TestClients::with_early_spills`,
+//! even a SQL table with one row counts as large. `interactive.rs` describes the scripts' syntax.
 
 use super::hidden::{apply_hidden_batches, take_over};
 use super::*;
@@ -11,11 +11,10 @@ use crate::decide::tests::audit::checked_entries;
 use crate::decide::tests::detached::race;
 use crate::decide::tests::quota::set_quota;
 use crate::query::view::ChangeKind;
-use crate::storage::state::record::ChangeRecord;
 use crate::storage::state::{CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, keys};
 
 const TRUNCATE: &str = "a do $$ begin execute 'truncate c cascade'; end $$";
-/// This exceeds the number of rows in one hidden batch, so clearing the table takes two.
+/// A table of this size counts as large with the default limits.
 const ROW_COUNT: usize = 2_100;
 
 /// Creates a database whose table `c` has `ROW_COUNT` rows.
@@ -35,8 +34,8 @@ fn a_truncation_logs_no_rows_and_survives_a_failover_after_any_entry() {
     let start = clients.leader.log.len();
     clients.play(TRUNCATE);
     clients.play("a commit");
-    // The log has an entry for the mark, one for each of the two batches, and one for the commit.
-    assert!(clients.leader.log.len() >= start + 4);
+    // The log has an entry for the mark, one for the truncation, and one for the commit.
+    assert!(clients.leader.log.len() >= start + 3);
     for entry in &clients.leader.log[start..] {
         let crate::apply::ApplyPayload::Batch(bytes) = &entry.payload else { panic!() };
         assert!(bytes.len() < 1_000, "{}", bytes.len());
@@ -53,35 +52,50 @@ fn a_truncation_logs_no_rows_and_survives_a_failover_after_any_entry() {
 }
 
 #[test]
+fn a_truncation_and_its_rollback_need_no_disk_space() {
+    let mut clients = start_with_rows();
+    clients.leader.set_headroom(0, 4 << 10);
+    clients.play(&format!("{TRUNCATE} \n a rollback"));
+    apply_hidden_batches(&mut clients.leader);
+    clients.play(&format!(
+        "b select count(*) from c => [[{ROW_COUNT}]]
+         b commit
+         {TRUNCATE}
+         a commit
+         b select count(*) from c => [[0]]"
+    ));
+    clients.finish();
+}
+
+#[test]
 fn a_large_deletion_needs_space_for_its_rollback() {
-    for statement in [TRUNCATE, "a delete from c"] {
-        let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
-        clients.play(
-            "a insert into c (id, n, code) select n::text, n, n from generate_series(3, 40) n
-             a commit",
-        );
-        let digest = clients.leader.node.view().collections_digest().unwrap();
-        let engine = clients.leader.node.engine().clone();
-        let spent_before = engine.disk_budget().spent_bytes();
-        clients.leader.set_headroom(0, 10 << 20);
-        clients.play(statement);
-        apply_hidden_batches(&mut clients.leader);
-        let needed_bytes = engine.disk_budget().spent_bytes() - spent_before;
-        clients.play("a rollback");
-        apply_hidden_batches(&mut clients.leader);
+    let statement = "a delete from c";
+    let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+    clients.play(
+        "a insert into c (id, n, code) select n::text, n, n from generate_series(3, 40) n
+         a commit",
+    );
+    let digest = clients.leader.node.view().collections_digest().unwrap();
+    let engine = clients.leader.node.engine().clone();
+    let spent_before = engine.disk_budget().spent_bytes();
+    clients.leader.set_headroom(0, 10 << 20);
+    clients.play(statement);
+    apply_hidden_batches(&mut clients.leader);
+    let needed_bytes = engine.disk_budget().spent_bytes() - spent_before;
+    clients.play("a rollback");
+    apply_hidden_batches(&mut clients.leader);
 
-        clients.leader.set_headroom(0, needed_bytes);
-        clients.play(&format!("{statement} => error 53100"));
-        apply_hidden_batches(&mut clients.leader);
-        assert!(!clients.leader.node.engine().has_hidden_writes());
-        assert_eq!(clients.leader.node.view().collections_digest().unwrap(), digest);
+    clients.leader.set_headroom(0, needed_bytes);
+    clients.play(&format!("{statement} => error 53100"));
+    apply_hidden_batches(&mut clients.leader);
+    assert!(!clients.leader.node.engine().has_hidden_writes());
+    assert_eq!(clients.leader.node.view().collections_digest().unwrap(), digest);
 
-        clients.leader.set_headroom(0, 3 * needed_bytes);
-        clients.play("a rollback");
-        clients.play(statement);
-        clients.play("a commit \n b select count(*) from c => [[0]]");
-        clients.finish();
-    }
+    clients.leader.set_headroom(0, 3 * needed_bytes);
+    clients.play("a rollback");
+    clients.play(statement);
+    clients.play("a commit \n b select count(*) from c => [[0]]");
+    clients.finish();
 }
 
 #[test]
@@ -183,29 +197,6 @@ fn a_table_above_its_quota_accepts_only_a_reload_that_does_not_grow_it() {
     apply_hidden_batches(&mut clients.leader);
     clients.play("b select sum(n) from c => [[3]]");
     clients.finish();
-}
-
-#[test]
-fn the_index_entries_of_spilled_rows_are_divided_among_the_batches() {
-    let limits = Limits { transaction_memory_rows_max: 100, ..Limits::default() };
-    let mut clients = TestClients::with_limits(IsolationLevel::ReadCommitted, limits);
-    clients.play(&format!(
-        "http delete from c
-         a insert into c select g::text, g, g from generate_series(1, 2500) g
-         {TRUNCATE}
-         a commit"
-    ));
-    let table = clients.leader.node.view().collection("c").unwrap().id;
-    let stored = clients.leader.node.engine().current().store.snapshot();
-    let from = keys::collection_prefix(table);
-    let mut events = stored.scan(CHANGE, &from, &keys::collection_end(table), false);
-    let mut largest_share = 0;
-    while let Some((_, value)) = events.next().unwrap() {
-        let event = ChangeRecord::decode(value).unwrap();
-        largest_share = largest_share.max(event.former_entries.len());
-    }
-    // Each row has one index entry, so an even division gives no event more than one.
-    assert_eq!(largest_share, 1);
 }
 
 #[test]

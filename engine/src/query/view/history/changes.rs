@@ -9,8 +9,9 @@ use crate::document::query_error::QueryError;
 use crate::planted;
 use crate::query::view::{ChangeKind, StateView};
 use crate::storage::error::Error;
+use crate::storage::row_events::{EventPosition, RowEvent, RowEvents};
 use crate::storage::state::record;
-use crate::storage::state::{CHANGE, HISTORY, keys};
+use crate::storage::state::{HISTORY, keys};
 
 /// The lowest [`StateView::events_mark`] of a collection that is being restored. Ordinary marks
 /// count bytes of history and never reach it.
@@ -198,20 +199,18 @@ impl StateView {
             Some(net) if net.range.commit == since + 1 => net.seek(position)?,
             // The reader got here while the transaction was open, and has seen none of it.
             Some(net) if !planted!("feed-skips-hidden-steps") => net.seek(0)?,
-            _ => keys::change(collection.id, since + 1, position),
+            _ => EventPosition::at(keys::change(collection.id, since + 1, position)),
         };
         let to = keys::change(collection.id, last_visible.saturating_add(1), 0);
-        let mut scan = self.snapshot.scan(CHANGE, &from, &to, false);
+        let mut events = RowEvents::open(&*self.snapshot, &self.generations, &from, &to);
         let mut bytes = 0;
         let mut examined = 0;
-        while let Some((key, value)) = scan.next()? {
-            let Some((stored_revision, stored_position)) = keys::change_parts(key) else {
-                return Err(Error::malformed("a change", "corrupt key").into());
-            };
+        while let Some(stored) = events.next()? {
+            let RowEvent { revision: stored_revision, position: stored_position, change: event } =
+                stored;
             if net_changes.as_ref().is_none_or(|net| net.range.commit <= stored_revision) {
                 net_changes = NetChanges::find(self, collection.id, stored_revision)?;
             }
-            let event = record::ChangeRecord::decode(value)?;
             let (revision, position) = match &net_changes {
                 Some(net) => (net.range.commit, net.compute_position(&event)?),
                 None => (stored_revision, stored_position),

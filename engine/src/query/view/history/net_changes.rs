@@ -16,7 +16,9 @@ use crate::document::query_error::QueryError;
 use crate::query::view::{ChangeKind, StateView};
 use crate::storage::error::Error;
 use crate::storage::hidden_events::is_first_write;
+use crate::storage::row_events::EventPosition;
 use crate::storage::state::record::ChangeRecord;
+use crate::storage::state::stored_event::{EVENT_BYTES_MIN, StoredEvent};
 use crate::storage::state::{CHANGE, keys};
 
 /// The lowest position of a net change. It is above the positions of the events that the commit
@@ -24,7 +26,7 @@ use crate::storage::state::{CHANGE, keys};
 pub(super) const FIRST_POSITION: u32 = 1 << 24;
 /// The position advances by one for this many bytes of history. No event is smaller, so no two
 /// events share a position.
-const BYTES_PER_POSITION: u64 = 32;
+const BYTES_PER_POSITION: u64 = EVENT_BYTES_MIN;
 
 /// The net changes of one transaction in one collection.
 pub(super) struct NetChanges<'v> {
@@ -47,7 +49,7 @@ impl<'v> NetChanges<'v> {
         };
         let mut changes = Self { view, collection, range, first_written: 0 };
         let first = changes.find_event(pack_key(range.before + 1, 0), pack_key(range.commit, 0))?;
-        changes.first_written = first.map_or(0, |(_, event)| event.written);
+        changes.first_written = first.map_or(0, |(_, event)| event.first_written());
         Ok(Some(changes))
     }
 
@@ -69,23 +71,23 @@ impl<'v> NetChanges<'v> {
         })
     }
 
-    /// Returns the stored key at which to start a scan for the events at or after `position`.
-    pub(super) fn seek(&self, position: u32) -> Result<Vec<u8>, QueryError> {
+    /// Returns where to start a scan for the events at or after `position`.
+    pub(super) fn seek(&self, position: u32) -> Result<EventPosition, QueryError> {
         let mut low = pack_key(self.range.before + 1, 0);
         let offset = u64::from(position).saturating_sub(self.compute_first_position());
         if offset == 0 {
-            return Ok(self.encode_key(low));
+            return Ok(EventPosition::at(self.encode_key(low)));
         }
         let mut high = pack_key(self.range.commit, 0);
         let written = self.first_written + offset * BYTES_PER_POSITION;
         while low < high {
             let middle = low + (high - low) / 2;
             match self.find_event(middle, high)? {
-                Some((key, event)) if event.written < written => low = key + 1,
+                Some((key, event)) if event.written() < written => low = key + 1,
                 _ => high = middle,
             }
         }
-        Ok(self.encode_key(low))
+        Ok(EventPosition { key: self.encode_key(low), written_min: written })
     }
 
     /// Returns the net change of the document that `event` wrote in the batch `batch_revision`.
@@ -126,14 +128,14 @@ impl<'v> NetChanges<'v> {
     }
 
     /// The first event between two packed keys, and its packed key.
-    fn find_event(&self, from: u128, to: u128) -> Result<Option<(u128, ChangeRecord)>, QueryError> {
+    fn find_event(&self, from: u128, to: u128) -> Result<Option<(u128, StoredEvent)>, QueryError> {
         let from = self.encode_key(from);
         let to = self.encode_key(to);
         let mut scan = self.view.snapshot.scan(CHANGE, &from, &to, false);
         let Some((key, value)) = scan.next()? else { return Ok(None) };
         let (revision, position) =
             keys::change_parts(key).ok_or_else(|| Error::malformed("a change", "corrupt key"))?;
-        Ok(Some((pack_key(revision, position), ChangeRecord::decode(value)?)))
+        Ok(Some((pack_key(revision, position), StoredEvent::decode(value)?)))
     }
 
     fn encode_key(&self, packed: u128) -> Vec<u8> {

@@ -28,6 +28,14 @@ pub struct EngineDigest {
 /// Bytes that are read between two calls of `pause`.
 const PAUSE_BYTES: usize = 1 << 20;
 
+/// The keys by which a view reads the rows of truncated tables.
+#[derive(Clone, Copy, PartialEq)]
+enum KeysForm {
+    /// Those of all [generations](crate::storage::generations).
+    Stored,
+    Ordinary,
+}
+
 /// Hashes what is read.
 struct DigestHasher<'p> {
     hash: Xxh3,
@@ -78,7 +86,9 @@ impl StateView {
         let mut hasher = DigestHasher::new(pause);
         // Replicas must also agree on hidden writes, whose collection may not be in the catalog.
         let ids = self.catalog.iter().map(|it| it.id).chain(self.catalog.marks().list_open());
-        self.with_snapshot(self.raw_snapshot().clone()).digest_collections(&mut hasher, ids)?;
+        // The stored keys also reveal generations that one replica has failed to delete.
+        let stored = self.with_snapshot(self.generations.files().clone());
+        stored.digest_collections(&mut hasher, ids, KeysForm::Stored)?;
         self.digest_range(&mut hasher, META, &[], &[u8::MAX], |key, _| Ok(!keys::is_local(key)))?;
         Ok(EngineDigest {
             applied_index: self.applied_index(),
@@ -106,7 +116,7 @@ impl StateView {
         let mut hasher = DigestHasher::new(pause);
         let is_user_collection = |collection: &Collection| !is_system(&collection.name);
         let ids = self.catalog.iter().filter(|it| is_user_collection(it)).map(|it| it.id);
-        self.digest_collections(&mut hasher, ids)?;
+        self.digest_collections(&mut hasher, ids, KeysForm::Ordinary)?;
         for collection in self.catalog.iter().filter(|collection| is_user_collection(collection)) {
             let key = keys::collection(collection.id);
             hasher.hash.update(&self.snapshot.get(META, &key)?.unwrap_or_default());
@@ -118,6 +128,7 @@ impl StateView {
         &self,
         hasher: &mut DigestHasher<'_>,
         ids: impl Iterator<Item = u32>,
+        keys_form: KeysForm,
     ) -> Result<(), Error> {
         let mut watermarks = BTreeMap::new();
         for id in ids {
@@ -125,8 +136,15 @@ impl StateView {
         }
         for cf in [DOC, CHANGE, HISTORY, INDEX, INDEX_HISTORY] {
             for (&id, &watermark) in &watermarks {
+                // A vacuum deletes rows from the generations whose history has expired.
+                let retired = self.generations.list_retired(id).iter();
+                let expired = retired.filter(|it| it.lifetime().end <= watermark);
+                let expired: Vec<_> = expired.map(|it| it.id.range()).collect();
                 let kept = |key: &[u8], value: &[u8]| -> Result<bool, Error> {
                     Ok(match cf {
+                        DOC | INDEX if keys_form == KeysForm::Stored => {
+                            !expired.iter().any(|(from, to)| (&from[..]..&to[..]).contains(&key))
+                        }
                         HISTORY => HistoryRecord::decode_to(value)? > watermark,
                         INDEX_HISTORY => IndexEntry::decode(value)?.revision > watermark,
                         CHANGE => keys::change_parts(key)

@@ -13,6 +13,8 @@ use crate::base::time::CLOCK_REGRESSION_MS_MIN;
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
+use crate::storage::generations::is_expired;
+use crate::storage::state::stored_event::StoredEvent;
 use crate::storage::state::{CHANGE, META, keys, record};
 
 impl StateView {
@@ -21,11 +23,12 @@ impl StateView {
     pub(crate) fn list_active_collections(&self) -> BTreeSet<u32> {
         let mut active = self.event_revisions.list_active();
         active.extend(self.catalog.marks().list_marked());
+        active.extend(self.generations.list_retiring());
         active
     }
 
     /// The new watermark of each collection that has history past its retention. An unchanged
-    /// watermark is listed if the range of a large transaction can be forgotten.
+    /// watermark is listed if the range of a large transaction or a retired generation has expired.
     ///
     /// # Errors
     /// When the storage fails.
@@ -60,19 +63,21 @@ impl StateView {
             // put: advancing it would reject resuming subscribers that have missed nothing.
             if let Some(revision) = self.find_last_commit(collection, watermark, cutoff)? {
                 due.push(Watermark { collection_id: collection.id, revision });
-            } else if self.has_expired_ranges(collection.id, watermark)? {
+            } else if self.has_expired_records(collection.id, watermark)? {
                 due.push(Watermark { collection_id: collection.id, revision: watermark });
             }
         }
         Ok(due)
     }
 
-    fn has_expired_ranges(&self, collection: u32, watermark: u64) -> Result<bool, QueryError> {
-        if self.catalog.marks().list_committed(collection).is_empty() {
+    fn has_expired_records(&self, collection: u32, watermark: u64) -> Result<bool, QueryError> {
+        let retired = self.generations.list_retired(collection);
+        if retired.is_empty() && self.catalog.marks().list_committed(collection).is_empty() {
             return Ok(false);
         }
         let pins = self.pins()?.of(collection);
-        Ok(!self.catalog.list_expired_ranges(collection, watermark, pins).is_empty())
+        Ok(retired.iter().any(|it| is_expired(&it.record, watermark, pins))
+            || !self.catalog.list_expired_ranges(collection, watermark, pins).is_empty())
     }
 
     /// The last revision in `(after, up_to]` that committed writes to a collection.
@@ -103,9 +108,7 @@ impl StateView {
         let first = self.find_boundary_event(&from, &to, false)?;
         // Subtract the running total as it was just before the first retained event. All history
         // before that event can be garbage collected, except the version that the event replaced.
-        Ok(first.map_or(0, |(_, event)| {
-            written.saturating_sub(event.written.saturating_sub(event.bytes()))
-        }))
+        Ok(first.map_or(0, |(_, event)| written.saturating_sub(event.written_before())))
     }
 
     /// Finds the last revision to remove so that about `bytes_max` of history remain. A revision
@@ -128,7 +131,7 @@ impl StateView {
         while retained - removed > 1 {
             let middle = removed + (retained - removed) / 2;
             let is_excess =
-                last_event(middle)?.is_none_or(|(_, event)| event.written <= excess_bytes);
+                last_event(middle)?.is_none_or(|(_, event)| event.written() <= excess_bytes);
             if is_excess { removed = middle } else { retained = middle }
         }
         Ok(self.find_last_commit(collection, watermark, removed)?.unwrap_or(0))
@@ -140,7 +143,7 @@ impl StateView {
         collection: &Collection,
         after: u64,
         up_to: u64,
-    ) -> Result<Option<(u64, record::ChangeRecord)>, QueryError> {
+    ) -> Result<Option<(u64, StoredEvent)>, QueryError> {
         if up_to <= after {
             return Ok(None);
         }
@@ -154,12 +157,12 @@ impl StateView {
         from: &[u8],
         to: &[u8],
         reverse: bool,
-    ) -> Result<Option<(u64, record::ChangeRecord)>, QueryError> {
+    ) -> Result<Option<(u64, StoredEvent)>, QueryError> {
         let mut scan = self.snapshot.scan(CHANGE, from, to, reverse);
         let Some((key, value)) = scan.next()? else { return Ok(None) };
         let (revision, _) =
             keys::change_parts(key).ok_or_else(|| Error::malformed("an event", "corrupt key"))?;
-        Ok(Some((revision, record::ChangeRecord::decode(value)?)))
+        Ok(Some((revision, StoredEvent::decode(value)?)))
     }
 
     /// The last revision at or before a time; 0 when there is none.

@@ -11,7 +11,8 @@ use crate::document::query_error::QueryError;
 use crate::prepare::SystemCollection;
 use crate::query::view::{ListQuery, StateView};
 use crate::storage::error::Error;
-use crate::storage::state::{CHANGE, keys, record};
+use crate::storage::state::stored_event::StoredEvent;
+use crate::storage::state::{CHANGE, keys};
 
 /// The positions of triggers. A position document has a `collection` name and the `revision` up to
 /// which changes have been delivered. Other documents have neither field.
@@ -115,12 +116,12 @@ impl StateView {
         let Some((key, value)) = scan.next()? else { return Ok(None) };
         let (revision, _) =
             keys::change_parts(key).ok_or_else(|| Error::malformed("an event", "corrupt key"))?;
-        let first = record::ChangeRecord::decode(value)?;
+        let first = StoredEvent::decode(value)?;
         let revision = self.catalog.commit_revision(collection.id, revision);
         let since_ms = self.find_revision_time(revision, now_ms)?;
         let written = self.counts(collection)?.history_bytes_written;
         // Subtract the running total of history bytes just before the first unread event.
-        let bytes = written.saturating_sub(first.written.saturating_sub(first.bytes()));
+        let bytes = written.saturating_sub(first.written_before());
         let age_seconds = now_ms.saturating_sub(since_ms) as f64 / 1e3;
         let fraction = |used: f64, max: u64| used / max.max(1) as f64;
         let room_used = fraction(age_seconds, self.limits.trigger_history_seconds)

@@ -13,6 +13,7 @@ mod restore;
 #[cfg(test)]
 mod tests;
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use aerodb_proto::Collection;
@@ -22,6 +23,7 @@ pub use self::restore::RestoreWork;
 
 use crate::catalog::Catalog;
 use crate::catalog::CollectionProperty;
+use crate::catalog::snapshots::last_pin;
 use crate::catalog::snapshots::{
     NamedSnapshot, RESTORES, RestoreJob, SNAPSHOTS, SnapshotSummary, sort_for_eviction,
 };
@@ -79,6 +81,17 @@ impl StateView {
         self.bytes_kept_at(snapshot.revision, snapshot.collections.iter().map(|saved| saved.id))
     }
 
+    /// The size of the retired generation that has expired, and whose last pin is `revision`.
+    fn count_retired_bytes(&self, collection: u32, revision: u64) -> Result<u64, QueryError> {
+        let retired = self.generations.list_retired(collection);
+        let Some(pinned) = retired.iter().find(|it| it.lifetime().contains(&revision)) else {
+            return Ok(0);
+        };
+        let Range { start, end } = pinned.lifetime();
+        let is_last = last_pin(self.pins()?.of(collection), start, end) == Some(revision);
+        Ok(if is_last && end <= self.watermark(collection)? { pinned.record.bytes } else { 0 })
+    }
+
     fn bytes_kept_at(
         &self,
         revision: u64,
@@ -87,7 +100,7 @@ impl StateView {
         let mut bytes = 0;
         for id in collections {
             let revision = self.stable_revision(id, revision);
-            bytes += self.retained.bytes(id, revision);
+            bytes += self.retained.bytes(id, revision) + self.count_retired_bytes(id, revision)?;
             // A dropped collection counts entirely toward the last snapshot that pins it.
             let dropped = self.catalog.by_id(id).filter(|found| found.dropped().is_some());
             if let Some(dropped) = dropped

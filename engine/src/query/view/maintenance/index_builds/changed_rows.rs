@@ -9,7 +9,7 @@ use hashbrown::DefaultHashBuilder;
 
 use crate::query::view::StateView;
 use crate::storage::error::Error;
-use crate::storage::state::record::ChangeRecord;
+use crate::storage::state::stored_event::StoredEvent;
 use crate::storage::state::{self, CHANGE, keys};
 
 const FILTER_BYTES: usize = 1 << 20;
@@ -62,7 +62,7 @@ impl ChangedRows {
     }
 
     /// Adds the IDs of the new events to the filter. Returns false if some events have already
-    /// expired, or if there are too many.
+    /// expired, if there are too many, or if the table was truncated.
     fn add_events(&mut self, view: &StateView) -> Result<bool, Error> {
         if self.revision < state::watermark(&*view.snapshot, self.table)? {
             return Ok(false);
@@ -72,7 +72,8 @@ impl ChangedRows {
             view.snapshot.scan(CHANGE, &from, &keys::collection_end(self.table), false);
         for _ in 0..EVENTS_MAX {
             let Some((_, event)) = events.next()? else { return Ok(true) };
-            let (position, mask) = self.locate(&ChangeRecord::decode(event)?.id);
+            let StoredEvent::Row(event) = StoredEvent::decode(event)? else { return Ok(false) };
+            let (position, mask) = self.locate(&event.id);
             self.filter.resize(FILTER_BYTES, 0);
             self.filter[position] |= mask;
         }

@@ -51,8 +51,9 @@ pub use storage::kv;
 pub use storage::shared_dir::SharedDir;
 pub use storage::state::body::{BodyView, PackedBody, PackedView, RecordBody};
 pub use storage::state::packed_row::RowView;
-pub use storage::state::record::render_logged_document;
+pub use storage::state::record::LogRenderer;
 pub use storage::state::returned_body::ReturnedBody;
 pub use storage::state::row_cell::RowCell;
 
 pub use aerodb_search as search;
+pub use aerodb_sql::base::choose_omitted_columns;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_engine::credential::find_email_confirmation_ms;
+use aerodb_engine::json;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::{RowCodec, RowForm};
 use aerodb_engine::view::{FeedEvent, TRIGGER_POSITIONS, UnreadChanges};
@@ -26,6 +27,7 @@ use super::receiver::{FailedAttempts, TriggerReceiver};
 use super::trigger_handover::{FINISH_TIME_MAX, wait_for_release};
 use super::triggers::{ChangeEvent, RecordForm, Trigger, TriggerPosition};
 use aerodb_api_core::access::TypedCollection;
+use aerodb_api_core::feed::{has_large_rows, omit_large_values};
 use aerodb_api_core::outbox::JobOutcome;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -126,14 +128,14 @@ async fn follow(
             () = &mut overdue => break,
             part = changes.next(), if !queue.is_full() && !stop.is_cancelled() => match part {
                 Ok(Some((changes, revision))) => {
-                    let rows = match trigger {
-                        Trigger::Database { collection, form: RecordForm::Row, .. } => {
+                    let table = match trigger {
+                        Trigger::Database { collection, .. } => {
                             RowCodec::find(&state.catalog(), collection)
                         }
                         _ => None,
                     };
                     for change in changes {
-                        let event = event(&place.function, trigger, &change, rows.as_ref());
+                        let event = event(&place.function, trigger, &change, table.as_ref());
                         if let Some(event) = event {
                             let FeedEvent { revision, position, .. } = *change;
                             queue.add(ChangeKey { revision, position }, &change.id, event);
@@ -318,12 +320,12 @@ async fn see_to(
 }
 
 /// The call for a change, in the form of Supabase's webhooks. `None`: the trigger does not ask for
-/// it.
+/// it. `table` is set if the collection is a SQL table.
 fn event(
     function: &str,
     trigger: &Trigger,
     change: &FeedEvent,
-    rows: Option<&RowCodec>,
+    table: Option<&RowCodec>,
 ) -> Option<CallEvent> {
     let kind = ChangeEvent::of(change.kind);
     let image = |body: &Option<bytes::Bytes>| -> Value {
@@ -367,8 +369,27 @@ fn event(
         headers.push(("ce-subject", change.id.clone()));
     }
     headers.extend(time.map(|time| ("ce-time", time)));
-    let body = rows.map_or_else(|| body.to_string(), |rows| render_row_payload(rows, change));
+    let mut body = match (trigger, table) {
+        (Trigger::Database { form: RecordForm::Row, .. }, Some(rows)) => {
+            render_row_payload(rows, change)
+        }
+        _ => body.to_string(),
+    };
+    if table.is_some() && has_large_rows(change) {
+        body = shorten_payload(&body).unwrap_or(body);
+    }
     Some(CallEvent::cloud(function, trigger.cause(), &headers, &body))
+}
+
+/// Returns `payload` without the columns that are too large to send, if it has any.
+fn shorten_payload(payload: &str) -> Option<String> {
+    let Ok(json::Value::Object(mut members)) = json::parse(payload.as_bytes(), &json::EXACT) else {
+        return None;
+    };
+    let mut rows = members.iter_mut().filter(|(name, _)| name == "record" || name == "old_record");
+    let omitted = omit_large_values([rows.next(), rows.next()].map(|it| Some(&mut it?.1)))?;
+    members.push(("omitted_columns".to_owned(), omitted));
+    Some(json::Value::Object(members).to_string())
 }
 
 /// The payload for the row form. It is built as a string, so that numbers keep all their digits.

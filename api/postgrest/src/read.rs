@@ -143,8 +143,24 @@ async fn answer(
             answer = Box::pin(reader.read_with_sql(&name, asked, &parts)).await;
         }
     }
+    // Documents are read whole, so large values in other columns can fill a page. SQL skips them.
+    if answer.as_ref().is_ok_and(|it| it.extensions().get::<ShortPage>().is_some())
+        && reader.freshness.as_of.is_none()
+        && state.catalog().get(&name).is_some_and(|it| it.is_sql_table())
+        && let asked = parse_query()?
+        && choose_route(&state.catalog(), caller, &name, &asked) == QueryRoute::Either
+    {
+        let complete = Box::pin(reader.read_with_sql(&name, asked, &parts)).await;
+        if !complete.as_ref().is_err_and(is_sql_limit) {
+            answer = complete;
+        }
+    }
     answer.map_err(|failure| failure.for_caller(caller))
 }
+
+/// Marks a response that has fewer rows than were requested, because of their size.
+#[derive(Clone, Copy)]
+struct ShortPage;
 
 fn is_sql_limit(failure: &RestFailure) -> bool {
     let RestFailure::Problem(problem) = failure else { return false };
@@ -341,6 +357,9 @@ impl FoundRows {
             respond_with_rows(state, status, (self.text, self.shown), form, types).await?;
         let range = content_range(self.offset, self.shown, self.count);
         response.headers_mut().insert(header::CONTENT_RANGE, range);
+        if self.ends_early {
+            response.extensions_mut().insert(ShortPage);
+        }
         Ok(self.at.add_to(response))
     }
 }

@@ -16,7 +16,9 @@ use aerodb_api_core::access::{
     FollowedChanges, PolicyNotifier, SettledCollections, follow, retain_readable,
 };
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::feed::{EventBatch, GroupEvent, GroupFollower};
+use aerodb_api_core::feed::{
+    EventBatch, GroupEvent, GroupFollower, has_large_rows, omit_large_values,
+};
 use aerodb_api_core::postgrest_query::TableSchema;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::budget::SocketBacklog;
@@ -348,17 +350,26 @@ fn render(event: &GroupEvent, binding: &ChangeBinding, now_ms: u64) -> Bytes {
     };
     let key = event.collection.sql_table.as_deref().map(list_key_columns).unwrap_or_default();
     let identity = (event.change.id.as_str(), key.as_slice());
-    if let Some(document) = record {
-        out.extend_from_slice(br#","record":"#);
-        project_row(document, identity, &event.types, columns).write(&mut out);
+    let mut record = record.map(|document| project_row(document, identity, &event.types, columns));
+    let mut old_record =
+        old_record.map(|document| project_row(document, identity, &event.types, columns));
+    if let (Some(rules), Some(Value::Object(members))) = (&event.rules, &mut old_record) {
+        let is_delete = event.kind == ChangeKind::Delete;
+        let identity = if is_delete { &rules.delete_columns } else { &rules.update_columns };
+        members.retain(|(name, _)| identity.contains(name));
     }
-    if let Some(document) = old_record {
-        let mut row = project_row(document, identity, &event.types, columns);
-        if let (Some(rules), Value::Object(members)) = (&event.rules, &mut row) {
-            let is_delete = event.kind == ChangeKind::Delete;
-            let identity = if is_delete { &rules.delete_columns } else { &rules.update_columns };
-            members.retain(|(name, _)| identity.contains(name));
-        }
+    if event.collection.is_sql_table()
+        && has_large_rows(&event.change)
+        && let Some(omitted) = omit_large_values([record.as_mut(), old_record.as_mut()])
+    {
+        out.extend_from_slice(br#","omitted_columns":"#);
+        omitted.write(&mut out);
+    }
+    if let Some(row) = record {
+        out.extend_from_slice(br#","record":"#);
+        row.write(&mut out);
+    }
+    if let Some(row) = old_record {
         out.extend_from_slice(br#","old_record":"#);
         row.write(&mut out);
     }

@@ -136,6 +136,8 @@ fn given(plan: &SimPlan, place: &SimHost, life: u64, fence: Fence) -> (Options, 
             } else {
                 Limits::default().transaction_memory_rows_max
             },
+            // Every string in a row is a large value.
+            inline_value_bytes_max: 0,
             // Helpers are real threads, which the simulation cannot schedule.
             query_helpers_max: 0,
             ..Limits::default()

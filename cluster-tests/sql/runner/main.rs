@@ -27,6 +27,9 @@ use crate::script::Script;
 /// The server flag that stores about half of all rows as JSON, and packs the others.
 const MIXED_ROWS_FLAG: &str = "--limit=packed_rows_percent=50";
 
+/// The server flag that stores nearly all strings apart from their rows.
+const LARGE_VALUES_FLAG: &str = "--limit=inline_value_bytes_max=2";
+
 /// The server flag that moves the rows of every SQL operator to temporary files.
 const SPILL_OPERATORS_FLAG: &str = "--limit=query_memory_rows_max=3";
 
@@ -86,7 +89,7 @@ async fn run_case(path: &Path) -> Result<()> {
     drop(node);
     let mut flags = Vec::new();
     if has_transaction_block(&text) {
-        flags.extend([SPILL_EARLY_FLAG, MIXED_ROWS_FLAG]);
+        flags.extend([SPILL_EARLY_FLAG, MIXED_ROWS_FLAG, LARGE_VALUES_FLAG]);
     }
     if can_test_spilling(&text) {
         flags.push(SPILL_OPERATORS_FLAG);

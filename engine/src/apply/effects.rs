@@ -12,6 +12,7 @@ use proto::{CollectionCounts, Effects, IdempotencyRecord, StateMeta, effect::Kin
 
 use super::hidden::{find_hidden_batch, list_hidden_effects};
 use super::indexes::{IndexWrites, PREFETCH_BATCH_ENTRIES};
+use super::large_values::FormerValues;
 use super::sessions::SessionOutcomes;
 use crate::base::hash_maps::HashMap;
 use crate::base::packed_keys::PackedKeys;
@@ -22,6 +23,8 @@ use crate::storage::document_cache::DocumentCache;
 use crate::storage::error::Error;
 use crate::storage::generations::GenerationStore;
 use crate::storage::kv::WriteBatch;
+use crate::storage::state::large_value::ValueReference;
+use crate::storage::state::packed_row::RowView;
 use crate::storage::state::record::{self, ChangeKind, ChangeRecord, HistoryRecord, RecordView};
 use crate::storage::state::{self, CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys};
 
@@ -64,11 +67,31 @@ pub(super) struct EffectWriter<'a> {
     pub(super) indexes_to_flag: Vec<(u32, Vec<u32>)>,
 }
 
-/// Size of a version moved to history, in bytes: its body, and the whole record.
-#[derive(Clone, Copy)]
-struct HistoryRecordSize {
-    body: usize,
-    history: usize,
+/// A version that has moved to history.
+struct ReplacedVersion {
+    /// The size of its body.
+    body_bytes: usize,
+    /// The size of its record and of the large values that it leaves behind.
+    history_bytes: usize,
+    references: Vec<ValueReference>,
+}
+
+impl ReplacedVersion {
+    /// Adds the chunks of the large values that `successor` lacks to the event's `former_entries`,
+    /// so that they are garbage-collected with it.
+    #[inline]
+    fn release_values(
+        &mut self,
+        collection: u32,
+        successor: Option<RowView<'_>>,
+        former_entries: &mut Vec<Vec<u8>>,
+    ) {
+        if !self.references.is_empty() {
+            let former = FormerValues::collect(collection, &self.references, successor);
+            self.history_bytes += former.bytes;
+            former_entries.extend(former.keys);
+        }
+    }
 }
 
 impl<'a> EffectWriter<'a> {
@@ -339,14 +362,25 @@ impl<'a> EffectWriter<'a> {
     pub(super) fn put_doc(&mut self, put: proto::PutDoc, position: u32) -> Result<(), Error> {
         let (collection, revision) = (put.collection_id, self.meta.revision);
         let key = self.build_key(collection, &put.id);
-        let replaced = self.copy_to_history(collection, &put.id, &key, put.previous_revision)?;
+        let mut replaced =
+            self.copy_to_history(collection, &put.id, &key, put.previous_revision)?;
         let document = RecordView::from_put(&put, revision);
         let added_bytes = document.measure_json()?;
-        self.documents.insert(key, Some(document.encode().into()));
+        let referring = document.find_referring_row()?;
+        let encoded = match referring {
+            None => document.encode(),
+            Some(row) => {
+                let kept = replaced.as_ref().map_or(&[][..], |it| &it.references);
+                let row =
+                    self.store_large_values(collection, position, row, kept, &put.large_values)?;
+                document.with_row(&row).encode()
+            }
+        };
+        self.documents.insert(key, Some(encoded.into()));
         let kind = if put.previous_revision == 0 { ChangeKind::Insert } else { ChangeKind::Update };
         // A document that did not exist has no index entries: its deletion removed them.
         let fresh = put.previous_revision == 0;
-        let former_entries = self.indexes.change(
+        let mut former_entries = self.indexes.change(
             self.store,
             revision,
             (collection, &put.id),
@@ -354,6 +388,9 @@ impl<'a> EffectWriter<'a> {
             fresh,
         )?;
         self.mark_inconsistent_indexes(collection)?;
+        if let Some(replaced) = &mut replaced {
+            replaced.release_values(collection, referring, &mut former_entries);
+        }
         let (previous, id) = (put.previous_revision, put.id);
         let event = ChangeRecord { kind, previous, written: 0, id, former_entries };
         self.record_event(collection, position, event, Some(added_bytes), replaced)
@@ -372,9 +409,9 @@ impl<'a> EffectWriter<'a> {
             ));
         }
         let key = self.build_key(collection, &delete.id);
-        let replaced = self.copy_to_history(collection, &delete.id, &key, previous)?;
+        let mut replaced = self.copy_to_history(collection, &delete.id, &key, previous)?;
         self.documents.insert(key, None);
-        let former_entries = self.indexes.change(
+        let mut former_entries = self.indexes.change(
             self.store,
             revision,
             (collection, &delete.id),
@@ -382,6 +419,9 @@ impl<'a> EffectWriter<'a> {
             false,
         )?;
         self.mark_inconsistent_indexes(collection)?;
+        if let Some(replaced) = &mut replaced {
+            replaced.release_values(collection, None, &mut former_entries);
+        }
         let (kind, id) = (ChangeKind::Delete, delete.id.clone());
         let event = ChangeRecord { kind, previous, written: 0, id, former_entries };
         self.record_event(collection, position, event, None, replaced)
@@ -420,7 +460,22 @@ impl<'a> EffectWriter<'a> {
         let counts = self.load_counts(rewrite.collection_id)?;
         counts.bytes += document.measure_json()? as u64;
         counts.bytes = counts.bytes.saturating_sub(stored.measure_json()? as u64);
-        self.documents.insert(key, Some(document.encode().into()));
+
+        // A rewrite has no event, and removes only what no read can see.
+        let collection = rewrite.collection_id;
+        let references = stored.list_references()?;
+        let referring = document.find_referring_row()?;
+        for chunk in FormerValues::collect(collection, &references, referring).keys {
+            self.batch.delete(INDEX_HISTORY, chunk);
+        }
+        let encoded = match referring {
+            None => document.encode(),
+            Some(row) => {
+                let row = self.store_large_values(collection, 0, row, &references, &[])?;
+                document.with_row(&row).encode()
+            }
+        };
+        self.documents.insert(key, Some(encoded.into()));
         Ok(())
     }
 
@@ -433,14 +488,14 @@ impl<'a> EffectWriter<'a> {
     }
 
     /// Records a change event and updates the collection's counts. `added_bytes` is the size of the
-    /// new body, and `replaced` the size of the version that moved to history.
+    /// new body, and `replaced` the version that moved to history.
     fn record_event(
         &mut self,
         collection: u32,
         position: u32,
         mut event: ChangeRecord,
         added_bytes: Option<usize>,
-        replaced: Option<HistoryRecordSize>,
+        replaced: Option<ReplacedVersion>,
     ) -> Result<(), Error> {
         let counts_history = self.counts_history;
         let counts = self.load_counts(collection)?;
@@ -448,13 +503,13 @@ impl<'a> EffectWriter<'a> {
             counts.documents += 1;
             counts.bytes += body as u64;
         }
-        if let Some(HistoryRecordSize { body, .. }) = replaced {
+        if let Some(replaced) = &replaced {
             counts.documents = counts.documents.saturating_sub(1);
-            counts.bytes = counts.bytes.saturating_sub(body as u64);
+            counts.bytes = counts.bytes.saturating_sub(replaced.body_bytes as u64);
         }
         if counts_history {
             counts.history_bytes_written +=
-                event.bytes() + replaced.map_or(0, |replaced| replaced.history) as u64;
+                event.bytes() + replaced.map_or(0, |replaced| replaced.history_bytes) as u64;
             event.written = counts.history_bytes_written;
         }
         let key = self.shared.copy(&keys::encode_change(collection, self.meta.revision, position));
@@ -472,7 +527,7 @@ impl<'a> EffectWriter<'a> {
         id: &[u8],
         key: &[u8],
         previous: u64,
-    ) -> Result<Option<HistoryRecordSize>, Error> {
+    ) -> Result<Option<ReplacedVersion>, Error> {
         let prefetched = if previous == 0 {
             (self.absent.next() == Some(true)).then_some(None)
         } else {
@@ -502,13 +557,13 @@ impl<'a> EffectWriter<'a> {
         id: &[u8],
         document: &RecordView<'_>,
         encoded: &[u8],
-    ) -> Result<HistoryRecordSize, Error> {
-        let body = document.measure_json()?;
+    ) -> Result<ReplacedVersion, Error> {
+        let body_bytes = document.measure_json()?;
         let key = keys::history(collection, id, document.revision);
         let past = HistoryRecord::encode(self.meta.revision, encoded);
-        let history = key.len() + past.len();
+        let history_bytes = key.len() + past.len();
         self.history.push((key, past));
-        Ok(HistoryRecordSize { body, history })
+        Ok(ReplacedVersion { body_bytes, history_bytes, references: document.list_references()? })
     }
 
     fn create_collection(&mut self, collection: &proto::Collection) -> Result<(), Error> {

@@ -10,7 +10,7 @@ use crate::storage::generations::decode_generations;
 use crate::storage::kv::KvSnapshot;
 use crate::storage::state::marks::read_counters;
 use crate::storage::state::stored_event::{EVENT_BYTES_MIN, TruncationRecord};
-use crate::storage::state::{CHANGE, keys};
+use crate::storage::state::{CHANGE, INDEX_HISTORY, keys};
 
 /// The size that an index entry of a retired generation is assumed to have.
 const RETIRED_ENTRY_BYTES: u64 = 48;
@@ -84,7 +84,14 @@ impl EffectWriter<'_> {
     /// Deletes the retired generation that `discard` names, if it still exists.
     pub(super) fn discard_generation(&mut self, discard: DiscardGeneration) -> Result<(), Error> {
         let mut generations = self.get_generations(discard.collection_id)?;
-        generations.retired.retain(|it| it.retired_revision != discard.retired_revision);
+        let is_discarded =
+            |it: &mut RetiredGeneration| it.retired_revision == discard.retired_revision;
+        for discarded in generations.retired.extract_if(.., is_discarded) {
+            // No value outlives the generation in which it was stored.
+            let lifetime = discarded.first_revision..discarded.retired_revision;
+            let (from, to) = keys::value_range(discard.collection_id, lifetime);
+            self.batch.delete_range(INDEX_HISTORY, from, to);
+        }
         self.put_generations(discard.collection_id, &generations);
         Ok(())
     }

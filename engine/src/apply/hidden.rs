@@ -237,8 +237,11 @@ impl EffectWriter<'_> {
             } else {
                 versions.push(keys::history(collection, &event.id, event.previous));
             }
-            entries.extend(event.former_entries);
+            // The large values of replaced versions have not moved.
+            let former_entries = event.former_entries.into_iter();
+            entries.extend(former_entries.filter(|key| !keys::is_value_chunk(key)));
         }
+        self.revert_large_values(raw, collection, undo.revision)?;
         inserted.sort_unstable();
         for key in inserted {
             self.batch.delete(DOC, key);

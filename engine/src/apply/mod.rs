@@ -6,6 +6,7 @@ mod effects;
 mod generations;
 mod hidden;
 mod indexes;
+mod large_values;
 mod parts;
 mod sessions;
 #[cfg(test)]

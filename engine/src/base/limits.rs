@@ -12,11 +12,17 @@ static DEFAULT_QUERY_HELPERS: LazyLock<usize> =
 /// The default of [`Limits::collections_max`], which also limits the tables of one SQL plan.
 pub const COLLECTIONS_MAX: usize = 25_000;
 
+/// The total length of the large values of one SQL row. With the rest of the row, they must fit
+/// into [`Limits::large_bytes_max`].
+pub(crate) const LARGE_VALUES_BYTES_MAX: usize = 40 << 20;
+
 /// Limits of a request. A request that exceeds one fails and changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The size of a stored document.
+    /// The size of a stored document. That of a SQL row excludes its large values.
     pub document_bytes_max: usize,
+    /// A longer value of a SQL row is *large*, and is stored apart from the row. Tests lower it.
+    pub inline_value_bytes_max: usize,
     /// The size of a command as it is sent to the leader.
     pub command_bytes_max: usize,
     /// The nesting depth of a JSON document.
@@ -168,6 +174,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             document_bytes_max: 1 << 20,
+            inline_value_bytes_max: 8 << 10,
             command_bytes_max: 8 << 20,
             json_depth_max: 64,
             allows_any_nested_names: false,

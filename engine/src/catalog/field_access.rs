@@ -314,8 +314,8 @@ impl FieldAccess {
     /// Renders the readable cells, without the revision and the timestamps.
     fn render_cells(&self, packed: &PackedView<'_>) -> Option<Vec<u8>> {
         let mut masked = vec![b'{'];
-        let id = (b"id".as_slice(), RowCell::Text(packed.id));
-        for (name, cell) in std::iter::once(id).chain(packed.row.fields()) {
+        let fields = packed.row.names().enumerate().map(|(slot, name)| (name, Some(slot)));
+        for (name, slot) in std::iter::once((b"id".as_slice(), None)).chain(fields) {
             let name = std::str::from_utf8(name).ok()?;
             if self.allows(name) {
                 if masked.len() > 1 {
@@ -323,6 +323,7 @@ impl FieldAccess {
                 }
                 json::write_string(name, &mut masked);
                 masked.push(b':');
+                let cell = slot.map_or(RowCell::Text(packed.id), |slot| packed.row.read_cell(slot));
                 cell.write_json(&mut masked);
             }
         }

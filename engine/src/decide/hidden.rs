@@ -285,10 +285,12 @@ impl Decider {
             let Some(Kind::PutDoc(put)) = &mut effect.kind else { continue };
             let collection = put.collection_id;
             let base = stored.get(DOC, &keys::doc(collection, &put.id)).map_err(Error::from)?;
-            let base = base.map(|bytes| DocumentRecord::decode(&put.id, bytes));
+            let base =
+                base.map(|bytes| DocumentRecord::decode(&*stored, collection, &put.id, bytes));
             let base = base.transpose().map_err(Error::from)?;
             let base = overlay.catalog().upgrade_record(collection, base)?;
-            let now = DocumentRecord::from_put(put, revision).map_err(Error::from)?;
+            let now =
+                DocumentRecord::from_put(put, revision, base.as_ref()).map_err(Error::from)?;
             let id = String::from_utf8_lossy(&put.id);
             let changes =
                 compute_changes(overlay, &mut reader, collection, &id, base.as_ref(), Some(&now))?;

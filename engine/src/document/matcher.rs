@@ -62,9 +62,9 @@ impl<'f> FilterMatcher<'f> {
         body: BodyView<'_>,
         meter: &WorkMeter<'_>,
     ) -> Result<bool, E> {
-        meter.spend(body.len() / SKIMMED_BYTES_PER_UNIT)?;
         let document =
             self.reader.read_view(body).map_err(|e| Error::malformed("a document", e))?;
+        meter.spend(body.measure_read() / SKIMMED_BYTES_PER_UNIT)?;
         Ok(self.filter.matches_within(document, meter)?)
     }
 }

@@ -124,7 +124,16 @@ fn trim_history(
                 // version's.
                 let added = keys::split_index_history_key(&former).map_or(0, |(_, added)| added);
                 match last_pin(pins, added, revision) {
-                    Some(_) => is_needed = true,
+                    Some(pin) => {
+                        is_needed = true;
+                        if keys::is_value_chunk(&former) {
+                            let chunk =
+                                snapshot.share_files(collection)?.get(INDEX_HISTORY, &former)?;
+                            let size = chunk.map_or(0, |it| it.len());
+                            *progress.bytes.entry(pin).or_default() += size as u64;
+                            bytes += size;
+                        }
+                    }
                     None => batch.delete(INDEX_HISTORY, former),
                 }
             }

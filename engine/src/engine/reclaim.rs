@@ -254,6 +254,9 @@ fn list_unused_ranges(
         } else {
             used.extend(ranges);
         }
+        if cf == INDEX_HISTORY {
+            used.push(keys::all_values(id));
+        }
     }
     used.sort();
     let mut unused = Vec::new();

@@ -7,7 +7,7 @@ use crate::catalog::snapshots::SnapshotPins;
 use crate::query::view::{QueryError, StateView};
 use crate::storage::dead_bytes::take_share;
 use crate::storage::kv::Cf;
-use crate::storage::state::{self, DOC, INDEX, META, keys};
+use crate::storage::state::{self, DOC, INDEX, INDEX_HISTORY, META, keys};
 
 /// The estimated bytes in the state's files, after compression. Unflushed writes are not counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -86,6 +86,12 @@ impl Engine {
                 for ((from, to), is_expired) in &retired {
                     let part = if *is_expired { &mut space.snapshots } else { &mut space.history };
                     *part += take(measure_flushed(files, cf, from, to)?);
+                }
+            }
+            if cf == INDEX_HISTORY {
+                for collection in view.collections().iter().filter(|it| it.is_sql_table()) {
+                    let (from, to) = keys::all_values(collection.id);
+                    space.rows += take(measure_flushed(files, cf, &from, &to)?);
                 }
             }
             match cf {

@@ -24,7 +24,6 @@ use crate::storage::kv::KvStore;
 use crate::storage::retained_versions::RetainedVersions;
 use crate::storage::shared_dir::SharedDir;
 use crate::storage::state::DOC;
-use crate::storage::state::keys::doc_id;
 use crate::storage::state::record::DocumentRecord;
 
 pub(crate) struct EngineState {
@@ -79,7 +78,7 @@ impl EngineState {
             Some(cached) => Some(cached),
             None => self.tables.get(DOC, key)?.map(Bytes::from),
         };
-        Ok(bytes.map(|bytes| DocumentRecord::decode(doc_id(key), bytes)).transpose()?)
+        self.decode(key, bytes)
     }
 
     /// The latest versions of the documents at `keys`, in order. This is faster than reading them
@@ -103,10 +102,15 @@ impl EngineState {
         let bytes = cached
             .into_iter()
             .map(|cached| cached.or_else(|| stored.next().flatten().map(Bytes::from)));
-        let records = bytes.zip(&keys).map(|(bytes, key)| {
-            Ok(bytes.map(|bytes| DocumentRecord::decode(doc_id(key), bytes)).transpose()?)
-        });
+        let records = bytes.zip(&keys).map(|(bytes, key)| self.decode(key, bytes));
         records.collect()
+    }
+
+    /// Decodes a latest version. Only decide replaces it, so its large values are still stored.
+    #[inline]
+    fn decode(&self, key: &[u8], bytes: Option<Bytes>) -> Result<Option<DocumentRecord>, Error> {
+        let decode = |bytes| DocumentRecord::decode_latest(|| self.store.snapshot(), key, bytes);
+        Ok(bytes.map(decode).transpose()?)
     }
 
     /// The shared view; the first caller after a batch creates it.

@@ -81,6 +81,10 @@ impl KvSnapshot for RoutedSnapshot {
         )
     }
 
+    fn share_files(&self, collection: u32) -> Result<Arc<dyn KvSnapshot>> {
+        self.routes.get(&collection).unwrap_or(&self.base).share_files(collection)
+    }
+
     fn in_memory(&self) -> Arc<dyn KvSnapshot> {
         let routes = self.routes.iter().map(|(id, source)| (*id, source.in_memory())).collect();
         Arc::new(Self { base: self.base.in_memory(), routes })

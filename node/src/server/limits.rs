@@ -41,6 +41,8 @@ pub(crate) struct Limits {
     pub(crate) transaction_memory_rows_max: u64,
     /// Percentage of written SQL rows that are packed. The others are stored as JSON. For tests.
     pub(crate) packed_rows_percent: u64,
+    /// A longer value of a SQL row is stored apart from the row. For tests.
+    pub(crate) inline_value_bytes_max: u64,
     /// Maximum number of concurrent requests. Additional requests return 503 `overloaded`.
     pub(crate) requests_in_flight_max: u64,
     /// Duration after which a request is logged as slow.
@@ -144,6 +146,7 @@ impl Limits {
             query_disk_bytes_max: 64 << 30,
             transaction_memory_rows_max: 101_000,
             packed_rows_percent: 100,
+            inline_value_bytes_max: 8 << 10,
             requests_in_flight_max: 4_096,
             slow_request_ms: 1_000,
             drain_ms_max: 10_000,

@@ -322,6 +322,7 @@ fn engine_limits(config: &ServerConfig) -> EngineLimits {
         query_memory_rows_max: config.limits.query_memory_rows_max as usize,
         query_disk_bytes_max: config.limits.query_disk_bytes_max,
         transaction_memory_rows_max: config.limits.transaction_memory_rows_max as usize,
+        inline_value_bytes_max: config.limits.inline_value_bytes_max as usize,
         packed_rows_percent: config.limits.packed_rows_percent,
         idempotency_bytes_max: config.limits.idempotency_bytes_max,
         history_seconds_default: config.limits.history_seconds,

@@ -181,7 +181,8 @@ impl RowEncoder {
 /// Limits the size of an encoded row. Columns can share one large value, so the memory limit of the
 /// query does not bound it.
 pub(crate) fn check_row_size(bytes: usize) -> SqlResult<()> {
-    const ROW_BYTES_MAX: usize = CONNECTION_MEMORY_BYTES_MAX / 2;
+    // Any stored row fits, also if its `bytea` values are in hexadecimal.
+    const ROW_BYTES_MAX: usize = CONNECTION_MEMORY_BYTES_MAX / 4 * 3;
     if bytes > ROW_BYTES_MAX {
         let message = format!("a row of the result exceeds row_bytes_max ({ROW_BYTES_MAX})");
         return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message));

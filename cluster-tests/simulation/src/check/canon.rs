@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_engine::render_logged_document;
+use aerodb_engine::LogRenderer;
 use aerodb_proto as proto;
 use bytes::Bytes;
 use prost::Message;
@@ -75,6 +75,7 @@ impl CommittedHistory {
         collections: &[&'static str],
     ) -> BTreeMap<u64, Vec<(&'static str, Value)>> {
         let mut names = BTreeMap::new();
+        let mut renderer = LogRenderer::default();
         let mut written: BTreeMap<u64, Vec<_>> = BTreeMap::new();
         for effects in &self.revisions {
             for effect in &effects.effects {
@@ -85,8 +86,8 @@ impl CommittedHistory {
                         }
                         continue;
                     }
-                    Some(Kind::PutDoc(put)) => {
-                        let body = render_logged_document(put, effects.revision);
+                    Some(Kind::PutDoc(put)) if names.contains_key(&put.collection_id) => {
+                        let body = renderer.render(put, effects.revision);
                         (put.collection_id, body.expect("the nodes have applied this row"))
                     }
                     Some(Kind::DeleteDoc(delete)) => {

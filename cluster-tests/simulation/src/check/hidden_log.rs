@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_engine::render_logged_document;
+use aerodb_engine::LogRenderer;
 use aerodb_proto as proto;
 use bytes::Bytes;
 use proto::effect::Kind;
@@ -22,6 +22,7 @@ pub(super) type TableRows = BTreeMap<(&'static str, String), i64>;
 #[derive(Default)]
 pub(crate) struct HiddenLog {
     tables: BTreeMap<u32, &'static str>,
+    renderer: LogRenderer,
     /// For each marked collection, the effects of the batches that are not yet committed or
     /// reverted.
     marks: BTreeMap<u32, Vec<Vec<proto::Effect>>>,
@@ -145,7 +146,7 @@ impl HiddenLog {
     fn write_row(&mut self, revision: u64, effect: &proto::Effect) -> Result<(), String> {
         let (collection, id, body) = match &effect.kind {
             Some(Kind::PutDoc(put)) => {
-                let body = render_logged_document(put, revision).map_err(|e| e.to_string())?;
+                let body = self.renderer.render(put, revision).map_err(|e| e.to_string())?;
                 (put.collection_id, &put.id[..], Some(body))
             }
             Some(Kind::DeleteDoc(delete)) => (delete.collection_id, &delete.id[..], None),

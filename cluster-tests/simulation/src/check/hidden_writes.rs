@@ -31,14 +31,33 @@ pub const LOADS: &str = "loads";
 pub const COLLECTIONS: [&str; 4] = [TABLES[0], TABLES[1], TOKENS, LOADS];
 
 /// A row of any of these tables.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CounterRow {
     id: String,
     pub(crate) n: i64,
 }
 
 pub(crate) fn parse_row(body: &[u8]) -> Result<CounterRow, String> {
-    serde_json::from_slice(body).map_err(|error| format!("invalid row: {error}"))
+    #[derive(Deserialize)]
+    struct StoredRow {
+        id: String,
+        n: i64,
+        parity: Option<String>,
+    }
+
+    let StoredRow { id, n, parity } =
+        serde_json::from_slice(body).map_err(|error| format!("invalid row: {error}"))?;
+    match parity {
+        Some(parity) if parity != describe_parity(n) => {
+            Err(format!("row {id} has the large value {parity:?} of another version than {n}"))
+        }
+        _ => Ok(CounterRow { id, n }),
+    }
+}
+
+/// The column `parity` of a row with the value `n`, unless it is null.
+pub(crate) fn describe_parity(n: i64) -> &'static str {
+    if n % 2 == 0 { "even" } else { "odd" }
 }
 
 /// What a statement does to each of its rows.

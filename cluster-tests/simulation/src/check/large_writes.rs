@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use aerodb_engine::render_logged_document;
+use aerodb_engine::LogRenderer;
 use aerodb_proto as proto;
 use proto::effect::Kind;
 use proto::hidden_batch::Action;
@@ -107,6 +107,7 @@ fn read_changes(canon: &CommittedHistory) -> Result<BTreeMap<u64, FamilyChanges>
     let mut names: BTreeMap<u32, &'static str> = BTreeMap::new();
     let mut created_at: BTreeMap<DocumentKey, Value> = BTreeMap::new();
     let mut hidden = HiddenEffects::new();
+    let mut renderer = LogRenderer::default();
     for revision in 1..=canon.revision() {
         for (written_at, effect) in list_visible_effects(canon, revision, &mut hidden) {
             let (collection, id, body) = match &effect.kind {
@@ -116,8 +117,7 @@ fn read_changes(canon: &CommittedHistory) -> Result<BTreeMap<u64, FamilyChanges>
                     continue;
                 }
                 Some(Kind::PutDoc(put)) => {
-                    let body =
-                        render_logged_document(put, written_at).map_err(|e| e.to_string())?;
+                    let body = renderer.render(put, written_at).map_err(|e| e.to_string())?;
                     (put.collection_id, &put.id, Some(body))
                 }
                 Some(Kind::DeleteDoc(delete)) => (delete.collection_id, &delete.id, None),

@@ -18,7 +18,7 @@ use super::locks::build_table;
 use crate::call::{SimReadResult, SimReadSubject, SimRefusalReason, SimReply, SimRequest};
 use crate::check::hidden_writes::{
     COLLECTIONS, CounterAction, CounterChange, LOADS, ObservedTableContent, ObservedTableRead,
-    ObservedTableWrite, TABLES, TOKENS, parse_row,
+    ObservedTableWrite, TABLES, TOKENS, describe_parity, parse_row,
 };
 use crate::check::model::query::OracleQuery;
 use crate::check::model::{
@@ -38,7 +38,7 @@ fn build_definitions(catalog_revision: u64) -> Op {
     let sql = proto::ChangeSql {
         catalog_revision,
         definitions: Some(proto::SqlDefinitions::default()),
-        tables: COLLECTIONS.map(build_table).to_vec(),
+        tables: COLLECTIONS.map(build_counter_table).to_vec(),
         ..Default::default()
     };
     let collections = COLLECTIONS.map(|name| {
@@ -53,14 +53,30 @@ fn build_definitions(catalog_revision: u64) -> Op {
     Op::ChangeCatalog(proto::ChangeCatalog { changes, ..Default::default() })
 }
 
+/// A table with the columns `id`, `n` and `parity`. The last is stored as a large value, which half
+/// of the updates keep.
+fn build_counter_table(name: &str) -> proto::ChangeSqlTable {
+    let mut change = build_table(name);
+    let parity = proto::SqlColumn {
+        name: "parity".to_owned(),
+        sql_type: "text".to_owned(),
+        ..Default::default()
+    };
+    change.table.get_or_insert_default().columns.push(parity);
+    change
+}
+
 fn build_statement(change: &CounterChange) -> SimStatement {
     let CounterChange { table, ids, action } = change;
     SimStatement::Sql(match action {
         CounterAction::Add(amount) => {
-            let rows: Vec<_> = ids.iter().map(|id| format!("('{id}', {amount})")).collect();
+            let parity = describe_parity(*amount);
+            let rows: Vec<_> =
+                ids.iter().map(|id| format!("('{id}', {amount}, '{parity}')")).collect();
             format!(
                 "insert into {table} values {}
-                 on conflict (id) do update set n = {table}.n + {amount}",
+                 on conflict (id) do update set n = {table}.n + {amount},
+                   parity = case ({table}.n + {amount}) % 2 when 0 then 'even' else 'odd' end",
                 rows.join(", ")
             )
         }

@@ -298,6 +298,10 @@ impl KvSnapshot for SimSnapshot {
         Box::new(SimScan { view: self, cf, pairs })
     }
 
+    fn share_files(&self, _collection: u32) -> Result<Arc<dyn KvSnapshot>> {
+        Ok(Arc::new(self.clone()))
+    }
+
     fn in_memory(&self) -> Arc<dyn KvSnapshot> {
         Arc::new(self.clone())
     }
@@ -335,6 +339,10 @@ impl KvSnapshot for BrokenSimStore {
         _reverse: bool,
     ) -> Box<dyn KvScan + 'a> {
         Box::new(BrokenSimStore(self.0.clone()))
+    }
+
+    fn share_files(&self, _collection: u32) -> Result<Arc<dyn KvSnapshot>> {
+        Err(self.0.clone())
     }
 
     fn in_memory(&self) -> Arc<dyn KvSnapshot> {

@@ -7,6 +7,7 @@ mod full_name;
 pub mod lexer;
 pub(crate) mod limits;
 pub(crate) mod memory_pool;
+mod omission;
 mod panics;
 pub(crate) mod prefix_block;
 pub(crate) mod profile;
@@ -22,6 +23,7 @@ pub use error::{ErrorCause, ErrorKind, ErrorReport, SourcePosition, SqlError, Sq
 pub use full_name::FullName;
 pub use limits::{ConversionCharge, SpillThreshold, SqlLimits, limit_conversion};
 pub use memory_pool::{FREE_QUERY_BYTES, MemoryLease, set_memory_contended, with_memory_pool};
+pub use omission::choose_omitted_columns;
 pub use panics::{contain_panics, is_panic_contained};
 pub use prefix_block::{PrefixDecoder, PrefixEncoder};
 pub use profile::{OperatorWork, ProfileEntry, ProfiledTable, QueryProfile};

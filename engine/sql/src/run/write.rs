@@ -21,6 +21,7 @@ mod row_set;
 mod statements;
 mod truncation;
 pub(crate) mod typed_rows;
+mod webhook_rows;
 
 use std::sync::Arc;
 
@@ -329,13 +330,13 @@ impl SqlSession<'_> {
         let partition =
             if row.is_null() { None } else { self.find_partition(&change.table, row.items())? };
         let string = |text: &str| JsonValue::String(text.into());
-        let body = JsonValue::object(vec![
+        let mut members = vec![
             ("type".into(), string(super::program::function::name_operation(change.operation))),
             ("schema".into(), string(partition.map_or(&table.schema, |it| &it.schema).as_str())),
             ("table".into(), string(partition.map_or(&table.name, |it| &it.name).as_str())),
-            ("record".into(), change.new.to_json()?),
-            ("old_record".into(), change.old.to_json()?),
-        ]);
+        ];
+        members.extend(webhook_rows::describe_rows(change)?);
+        let body = JsonValue::object(members);
         let argument_bytes: usize = arguments.iter().map(String::len).sum();
         self.meter.count_message(argument_bytes + body.measure().0)?;
         self.host.enqueue_request(HttpRequest {

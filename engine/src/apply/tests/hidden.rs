@@ -144,7 +144,8 @@ impl HiddenLogWriter {
         let node = TestEngine::new();
         node.apply(&log, log.len() as u64);
         let mut replica = Self { node, log, ..Self::new(0, self.collection_id) };
-        let stored = self.dump_store();
+        let mut stored = self.dump_store();
+        stored.retain(|(_, key, _)| keys::doc_collection(key) == self.collection_id);
         let count = |family: Cf| stored.iter().filter(|(cf, ..)| *cf == family).count() as u32;
         let clear = proto::HiddenClear {
             row_count: count(DOC),

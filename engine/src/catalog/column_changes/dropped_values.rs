@@ -18,6 +18,8 @@ pub(crate) struct DroppedValues<'a> {
     pub(crate) pins: &'a [u64],
     /// Columns that were dropped after this revision are kept.
     pub(crate) up_to_revision: u64,
+    /// The revision up to which its history has expired.
+    pub(crate) watermark: u64,
 }
 
 impl DroppedValues<'_> {
@@ -29,7 +31,13 @@ impl DroppedValues<'_> {
         stored: BodyView<'_>,
     ) -> Result<Option<RecordBody>, Error> {
         // A snapshot that contains this row needs the columns that were dropped after it was taken.
-        let pins = self.pins.iter().copied().filter(|pin| *pin >= revision);
+        // So does one that contains an earlier version with the same large value.
+        let mut oldest_write = revision;
+        if let BodyView::Packed(packed) = stored {
+            let written = packed.row.list_references().map(|(_, it)| it.location.revision);
+            oldest_write = written.fold(revision, u64::min);
+        }
+        let pins = self.pins.iter().copied().filter(|pin| *pin >= oldest_write);
         let oldest_reader = pins.fold(self.up_to_revision, u64::min);
         let count = self.changes.partition_point(|change| change.revision <= oldest_reader);
         let later_changes = LaterChanges::new(&self.changes[..count], revision);
@@ -38,8 +46,22 @@ impl DroppedValues<'_> {
         }
 
         // `None` removes a field, and `Some(None)` keeps it under its stored name.
-        let keep_name = |name: &[u8]| later_changes.map_field_name(name).map(|_renamed| None);
+        let keep_name = |name: &[u8]| {
+            let is_kept = later_changes.map_field_name(name).is_some()
+                || self.is_shared_with_history(revision, stored, name);
+            is_kept.then_some(None)
+        };
         let body = edit_fields(stored, keep_name, std::iter::empty())?;
         Ok((body.len() < stored.len()).then_some(body))
+    }
+
+    /// Whether `field` has a large value that an unexpired earlier version can have too.
+    fn is_shared_with_history(&self, revision: u64, stored: BodyView<'_>, field: &[u8]) -> bool {
+        let BodyView::Packed(packed) = stored else { return false };
+        self.watermark < revision
+            && packed.row.list_references().any(|(slot, reference)| {
+                reference.location.revision < revision
+                    && packed.row.names().nth(slot) == Some(field)
+            })
     }
 }

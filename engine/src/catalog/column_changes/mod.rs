@@ -137,10 +137,10 @@ fn edit_fields<'c>(
 ) -> Result<RecordBody, Error> {
     if let BodyView::Packed(PackedView { id, stamp, row }) = stored {
         let mut packer = RowPacker::new(id, row.field_count() + 1, 0);
-        for (name, cell) in row.fields() {
+        for (slot, name) in row.names().enumerate() {
             match map_name(name) {
-                Some(Some(renamed)) => packer.push(renamed.as_bytes(), cell),
-                Some(None) => packer.push(name, cell),
+                Some(Some(renamed)) => packer.push_copy(renamed.as_bytes(), row, slot),
+                Some(None) => packer.push_copy(name, row, slot),
                 None => {}
             }
         }

@@ -545,7 +545,8 @@ impl OverlayWriter<'_> {
         let snapshot = self.overlay.snapshot();
         let applied =
             snapshot.get(DOC, &keys::doc(target.id, id.as_bytes())).map_err(Error::from)?;
-        let applied = applied.map(|bytes| DocumentRecord::decode(id.as_bytes(), bytes));
+        let applied = applied
+            .map(|bytes| DocumentRecord::decode(&*snapshot, target.id, id.as_bytes(), bytes));
         let applied = applied.transpose().map_err(Error::from)?;
         let applied = applied.filter(|applied| applied.revision <= revision);
         if let Some(applied) = self.overlay.catalog().upgrade_record(target.id, applied)? {
@@ -559,7 +560,9 @@ impl OverlayWriter<'_> {
         let former = scan
             .next()
             .map_err(Error::from)?
-            .map(|(_, value)| HistoryRecord::decode(id.as_bytes(), value.to_vec()))
+            .map(|(_, value)| {
+                HistoryRecord::decode(&*snapshot, target.id, id.as_bytes(), value.to_vec())
+            })
             .transpose();
         let former = former.map_err(Error::from)?.map(|former| former.document);
         match self.overlay.catalog().upgrade_record(target.id, former)? {

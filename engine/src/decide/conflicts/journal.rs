@@ -51,8 +51,9 @@ pub(in crate::decide) struct WriteJournal {
     /// The revision of the latest change that is not tracked by key, such as a catalog change.
     /// Every run that has not seen it conflicts.
     barrier: u64,
-    /// The latest commit of hidden writes in each collection. It counts as a write of all keys.
-    hidden_commits: HashMap<u32, u64>,
+    /// The latest revision that counts as a write of all keys of a collection: a commit of hidden
+    /// writes, or a version that cannot be tested against the filter.
+    whole_writes: HashMap<u32, u64>,
 }
 
 impl WriteJournal {
@@ -64,7 +65,7 @@ impl WriteJournal {
             documents: Vec::new(),
             bytes: 0,
             barrier: 0,
-            hidden_commits: HashMap::new(),
+            whole_writes: HashMap::new(),
         }
     }
 
@@ -119,13 +120,16 @@ impl WriteJournal {
                 Kind::PutDoc(put) => {
                     self.record_document((put.collection_id, &put.id), &put.indexes, revision);
                     if self.filtered == Some(put.collection_id) {
-                        match DocumentRecord::from_put(put, revision) {
+                        match DocumentRecord::from_put(put, revision, None) {
                             Ok(DocumentRecord { body, .. }) => {
                                 self.bytes += RECORD_BYTES + body.len();
                                 self.documents.push((revision, body));
                             }
-                            // Apply reports the damage.
-                            Err(_) => self.record_barrier(revision),
+                            // The row keeps a large value that is not logged, or apply will report
+                            // that it is damaged.
+                            Err(_) => {
+                                self.whole_writes.insert(put.collection_id, revision);
+                            }
                         }
                     }
                 }
@@ -150,7 +154,7 @@ impl WriteJournal {
                 | Kind::DropCollection(_)
                 | Kind::Identity(_) => self.record_barrier(revision),
                 Kind::CommitHidden(collection) => {
-                    self.hidden_commits.insert(*collection, revision);
+                    self.whole_writes.insert(*collection, revision);
                 }
                 Kind::NewSession(_)
                 | Kind::HiddenBatch(_)
@@ -217,7 +221,7 @@ impl WriteJournal {
             return Ok(WriteHold::All);
         }
         let mut collections = BTreeSet::new();
-        for (collection, revision) in &self.hidden_commits {
+        for (collection, revision) in &self.whole_writes {
             if *revision >= first_revision && reads.has_collection(*collection) {
                 collections.insert(*collection);
             }

@@ -371,6 +371,10 @@ impl KvSnapshot for RecordingSnapshot {
         })
     }
 
+    fn share_files(&self, collection: u32) -> kv::Result<Arc<dyn KvSnapshot>> {
+        self.inner.share_files(collection)
+    }
+
     fn in_memory(&self) -> Arc<dyn KvSnapshot> {
         Arc::new(self.with_inner(self.inner.in_memory()))
     }

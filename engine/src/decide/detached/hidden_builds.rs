@@ -49,7 +49,7 @@ pub(super) fn visit_stored_rows(
     let mut scan = snapshot.scan(DOC, &from, &keys::collection_end(table.id), false);
     while let Some((key, value)) = scan.next().map_err(Error::from)? {
         let mut row =
-            DocumentRecord::decode(keys::doc_id(key), value.to_vec()).map_err(Error::from)?;
+            DocumentRecord::decode_pair(snapshot, key, value.to_vec()).map_err(Error::from)?;
         upgrade_record(&table.column_changes, &mut row)?;
         visit(parse_id(keys::doc_id(key))?, &row)?;
     }

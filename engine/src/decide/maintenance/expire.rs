@@ -9,7 +9,7 @@ use aerodb_proto as proto;
 use proto::outcome;
 
 use crate::decide::base::error::DecideError;
-use crate::decide::base::stored::parse_stored;
+use crate::decide::base::stored::parse_members;
 use crate::decide::base::{OperationDecision, refusal};
 use crate::decide::write::references::ReferenceChecks;
 use crate::decide::write::target::TargetCollection;
@@ -41,12 +41,14 @@ pub(in crate::decide) fn expire(
     let target = collection.map(|collection| TargetCollection::from(&**collection));
     let mut reference_checks = ReferenceChecks::default();
     let mut done = proto::Done::default();
+    // The large values of the deleted rows, which the staged versions do not hold.
+    let mut large_bytes = 0;
     for candidate in &expire.documents {
         // The index may have been dropped meanwhile.
         let (Some(index), Some(target)) = (&index, &target) else { break };
         // Limit the command's size, because the leader and every subscriber hold a whole revision
         // in memory. The remaining documents expire with the next command.
-        if writer.overlay.staged_bytes() > 2 * writer.limits.transaction_bytes_max
+        if writer.overlay.staged_bytes() + large_bytes > 2 * writer.limits.transaction_bytes_max
             || writer.overlay.sql.native.units > TRIGGER_UNITS_MAX
         {
             break;
@@ -56,9 +58,13 @@ pub(in crate::decide) fn expire(
         else {
             continue;
         };
-        if index.expires_ms(&parse_stored(&document)?).is_none_or(|end_ms| end_ms > now_ms) {
+        if index
+            .expires_ms(&parse_members(&document, &index.members)?)
+            .is_none_or(|end_ms| end_ms > now_ms)
+        {
             continue;
         }
+        large_bytes += document.body.packed_row().map_or(0, |row| row.count_large_bytes());
         if !is_referred_to && !target.may_run_sql && !writer.overlay.locks.is_tracked() {
             writer.delete_existing(target, &candidate.id, Some(document))?;
             continue;

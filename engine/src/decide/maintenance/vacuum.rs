@@ -1,6 +1,5 @@
 //! Decides the batches of a [vacuum](crate::vacuum) that rewrite rows. The rows read the same
-//! afterwards, so they are not staged in the overlay, and no index, trigger or subscriber is
-//! affected.
+//! afterwards, so no index, trigger or subscriber is affected.
 
 use aerodb_proto as proto;
 use proto::effect::Kind;
@@ -11,12 +10,12 @@ use crate::decide::base::error::DecideError;
 use crate::decide::base::{CommitStamp, DONE, OperationDecision};
 use crate::decide::overlay::Overlay;
 use crate::storage::error::Error;
-use crate::storage::state::record::{RecordView, describe_rewrite};
+use crate::storage::state::record::{DocumentRecord, describe_rewrite};
 use crate::storage::state::{DOC, keys};
 
 /// Removes the values of dropped columns that no snapshot needs from the rows of `batch`.
 pub(in crate::decide) fn erase_dropped_values(
-    overlay: &Overlay,
+    overlay: &mut Overlay,
     batch: &proto::EraseDroppedValues,
     stamp: CommitStamp,
 ) -> Result<OperationDecision, DecideError> {
@@ -24,21 +23,32 @@ pub(in crate::decide) fn erase_dropped_values(
 
     // The pins are the revisions at which snapshots still read this collection.
     let pins = list_pins(overlay, collection_id)?;
+    let watermark = overlay.read_watermark(collection_id)?;
     let changes = overlay.catalog().column_changes(collection_id);
-    let dropped = DroppedValues { changes, pins: &pins, up_to_revision: batch.up_to_revision };
+    let dropped =
+        DroppedValues { changes, pins: &pins, up_to_revision: batch.up_to_revision, watermark };
     let applied = overlay.snapshot();
     let mut effects = Vec::new();
+    let mut shortened = Vec::new();
     // A pending write replaces the applied version with one that has only the current columns.
     for id in batch.ids.iter().filter(|id| !overlay.is_pending(collection_id, id)) {
         let key = keys::doc(collection_id, id.as_bytes());
         let Some(stored) = applied.get(DOC, &key).map_err(Error::from)? else { continue };
-        let record = RecordView::parse(&stored).map_err(Error::from)?;
-        let body = record.body(id.as_bytes()).map_err(Error::from)?;
-        if let Some(body) = dropped.remove_from(record.revision, body)? {
+        let record = DocumentRecord::decode_pair(&*applied, &key, stored).map_err(Error::from)?;
+        if let Some(body) = dropped.remove_from(record.revision, record.body.view())? {
             let rewrite =
                 describe_rewrite(collection_id, id.clone().into(), record.revision, &body);
             effects.push(proto::Effect { kind: Some(Kind::RewriteDoc(rewrite)) });
+            if record.body.has_large_values() {
+                shortened.push((id, record));
+            }
         }
+    }
+    // Until this batch is applied, later commands must not read the stored rows. If the drop were
+    // reverted, an update could keep a large value that is gone by then.
+    for (id, record) in shortened {
+        let current = overlay.catalog().upgrade_record(collection_id, Some(record))?;
+        overlay.stage_document(collection_id, id, current.clone(), current);
     }
     if effects.is_empty() {
         // Nothing is written, so report the revision before the one reserved for this command.

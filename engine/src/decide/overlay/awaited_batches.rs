@@ -149,6 +149,11 @@ impl KvSnapshot for AwaitedSnapshot {
         }
     }
 
+    fn share_files(&self, collection: u32) -> kv::Result<Arc<dyn KvSnapshot>> {
+        // A row that was read without waiting has the same values after the batches.
+        self.after.get().unwrap_or(&self.before).share_files(collection)
+    }
+
     fn in_memory(&self) -> Arc<dyn KvSnapshot> {
         unreachable!("a statement that spills runs on a thread, which may block")
     }

@@ -96,8 +96,8 @@ impl Overlay {
         while let Some((key, value)) = scan.next().map_err(Error::from)? {
             let id = String::from_utf8(keys::doc_id(key).to_vec())
                 .map_err(|error| Error::malformed("an id", error))?;
-            let mut row =
-                DocumentRecord::decode(keys::doc_id(key), value.to_vec()).map_err(Error::from)?;
+            let mut row = DocumentRecord::decode_pair(&*snapshot, key, value.to_vec())
+                .map_err(Error::from)?;
             upgrade_record(&table.column_changes, &mut row)?;
             state.loaded_bytes += row.body.len();
             if state.loaded_bytes > bytes_max {

@@ -1,9 +1,10 @@
 //! Reads and stages documents. A read returns the current command's staged version if there is one,
 //! then a pending version from an unapplied command, and otherwise the applied version.
 
-use aerodb_proto::NewDocument;
+use aerodb_proto::{FEATURE_LEVEL_12, NewDocument};
 use smallvec::SmallVec;
 
+use super::spill::measure_body;
 use super::{Overlay, StagedDocument};
 use crate::base::hash_maps::{DocKey, DocRef};
 use crate::base::packed_keys::PackedKeys;
@@ -12,7 +13,7 @@ use crate::decide::overlay::quota::StagedVersions;
 use crate::document::body;
 use crate::planted;
 use crate::storage::error::Error;
-use crate::storage::state::body::RowStamp;
+use crate::storage::state::body::{RecordBody, RowStamp};
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{DOC, keys};
 
@@ -123,11 +124,9 @@ impl Overlay {
     fn read_applied(&self, key: &[u8]) -> Result<Option<DocumentRecord>, Error> {
         let Some(state) = &self.detached else {
             if self.catalog.marks().find_open(keys::doc_collection(key)).is_some() {
-                return Ok(self
-                    .snapshot()
-                    .get(DOC, key)?
-                    .map(|bytes| DocumentRecord::decode(keys::doc_id(key), bytes))
-                    .transpose()?);
+                let snapshot = self.snapshot();
+                let decode = |bytes| DocumentRecord::decode_pair(&*snapshot, key, bytes);
+                return Ok(snapshot.get(DOC, key)?.map(decode).transpose()?);
             }
             return self.engine.current().document(key);
         };
@@ -243,11 +242,25 @@ impl Overlay {
         let body = if catalog.by_id(collection).is_some_and(|it| it.is_sql_table())
             && let Some(table) = catalog.sql().table(collection)
         {
-            table.encode_document(document, stamp, self.choose_row_format(&document.id))
+            let body = table.encode_document(document, stamp, self.choose_row_format(&document.id));
+            self.separate_values(body, None)
         } else {
             body::render(document, created_ms, updated_ms, revision).into()
         };
         DocumentRecord { revision, created_ms, reserved_xmin: 0, body }
+    }
+
+    /// Moves the large values out of a SQL row that is about to replace `replaced`.
+    #[inline]
+    pub(in crate::decide) fn separate_values(
+        &self,
+        body: RecordBody,
+        replaced: Option<&RecordBody>,
+    ) -> RecordBody {
+        if self.feature_level() < FEATURE_LEVEL_12 {
+            return body;
+        }
+        body.separate_values(replaced, self.limits().inline_value_bytes_max)
     }
 
     /// Stages a write that replaces `found` with `now`.
@@ -255,15 +268,17 @@ impl Overlay {
         &mut self,
         collection: u32,
         id: &str,
-        found: Option<DocumentRecord>,
-        now: Option<DocumentRecord>,
+        mut found: Option<DocumentRecord>,
+        mut now: Option<DocumentRecord>,
     ) {
         if matches!(self.locks.role, LockRole::Inline | LockRole::Transaction) {
             self.request_write_locks(collection, id, found.as_ref(), now.as_ref());
         }
-        let length = |document: &Option<DocumentRecord>| {
-            document.as_ref().map_or(0, |document| document.body.len())
-        };
+        // The command keeps these versions, but not the large values that were loaded for them.
+        for version in found.iter_mut().chain(&mut now).filter(|it| it.body.has_large_values()) {
+            version.body = version.body.clone();
+        }
+        let length = |document: &Option<DocumentRecord>| measure_body(document.as_ref());
         self.staged_bytes += length(&now);
         self.changed_keys.get_mut().invalidate(collection, id, || true);
         let entry = self.staged.entry((collection, id.to_owned()));

@@ -126,7 +126,7 @@ pub(super) fn describe_write(
         (Some(_), None) => {
             Kind::DeleteDoc(proto::DeleteDoc { collection_id, id, previous_revision, indexes })
         }
-        (_, Some(now)) => Kind::PutDoc(now.to_put(collection_id, id, previous_revision, indexes)),
+        (_, Some(now)) => Kind::PutDoc(now.to_put(collection_id, id, base, indexes)),
     };
     Some(Effect { kind: Some(kind) })
 }

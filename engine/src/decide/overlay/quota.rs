@@ -144,7 +144,9 @@ fn decided_bytes(overlay: &mut Overlay, collection: u32) -> Result<u64, Error> {
     let mut bytes = state::collection_counts(&|key| snapshot.get(META, key), collection)?.bytes;
     for (id, pending) in overlay.pending_since(collection, 0) {
         let applied = snapshot.get(DOC, &keys::doc(collection, id.as_bytes()))?;
-        let applied = applied.map(|it| DocumentRecord::decode(id.as_bytes(), it)).transpose()?;
+        let applied = applied
+            .map(|it| DocumentRecord::decode(&*snapshot, collection, id.as_bytes(), it))
+            .transpose()?;
         bytes = (bytes + stored_bytes(pending)).saturating_sub(stored_bytes(applied.as_ref()));
     }
     // Cache the size only if it can be kept up to date. After a column change, documents are

@@ -101,7 +101,7 @@ pub(super) struct BatchBuilder {
 }
 
 pub(super) fn measure_body(version: Option<&DocumentRecord>) -> usize {
-    version.map_or(0, |version| version.body.len())
+    version.map_or(0, |version| version.body.measure_memory())
 }
 
 impl StagedDocument {

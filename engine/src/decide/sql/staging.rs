@@ -1,5 +1,6 @@
 //! Stores the rows that the interpreter writes, whether they come from a SQL statement, a native
-//! request or a foreign key action. They have the same size limits as other documents.
+//! request or a foreign key action. Apart from their large values, they have the same size limits
+//! as other documents.
 //!
 //! `propose_row` encodes a row and checks row-level security. `stage_row` then adds it to the
 //! *overlay* of uncommitted changes. For a *native* request, which comes from the document API,
@@ -16,6 +17,7 @@ use super::host::{HostError, OverlayHost};
 use super::keys::changes::DocumentVersion;
 use super::rows::check_operation;
 use crate::base::levels::UPGRADE_UNFINISHED;
+use crate::base::limits::{LARGE_VALUES_BYTES_MAX, Limits};
 use crate::catalog::sql::row_formats::{RowFormat, count_string_bytes};
 use crate::catalog::sql::{MappedTable, TableKind};
 use crate::decide::base::detachable::BATCH_ADVICE;
@@ -23,6 +25,7 @@ use crate::decide::base::error::{DecideError, already_exists};
 use crate::decide::base::refusal;
 use crate::decide::locks::TRANSACTIONS_BYTES_MAX;
 use crate::decide::write::numbers::{IdOrigin, NUMBER_MAX, format_counter_id};
+use crate::decide::write::sizes::refuse_large_values;
 use crate::decide::write::target::TargetCollection;
 use crate::document::ids::{format_integer_id, parse_integer_id};
 use crate::document::input;
@@ -100,6 +103,8 @@ impl OverlayHost<'_, '_> {
         let created_ms = existing.map_or(updated_ms, |existing| existing.created_ms);
         let stamp = RowStamp { revision, created_ms, updated_ms };
         let (body, unvalidated_fields) = self.encode_row(table, &id, existing, values, stamp)?;
+        let replaced = old.as_ref().filter(|old| old.id == id).map(|old| &old.record.body);
+        let body = self.writer.overlay.separate_values(body, replaced);
         let record = DocumentRecord { revision, created_ms, reserved_xmin: 0, body };
         let mut row =
             ProposedRow { values: None, id, unvalidated_fields, record, old, is_unchanged: false };
@@ -133,14 +138,16 @@ impl OverlayHost<'_, '_> {
             });
         let format = overlay.choose_row_format(id);
         let old = existing.map(|existing| &existing.body);
+        let bytes_max = self.writer.choose_encoded_bytes_max(table, format, existing);
         if is_valid
             && let RowFormat::Packed(bytea_form) = format
-            && let Some(row) = table.pack_row(id, values, old, bytea_form, self.writer.limits)?
+            && let Some(row) =
+                table.pack_row(id, values, old, bytea_form, bytes_max, self.writer.limits)?
         {
             return Ok((RecordBody::packed(id, stamp, row), None));
         }
 
-        let document = self.build_document(table, id, existing, values)?;
+        let document = self.build_document(table, id, existing, values, bytes_max)?;
         let body = table.encode_document(&document, stamp, format);
         Ok((body, (!is_valid).then_some(document.fields)))
     }
@@ -182,14 +189,16 @@ impl OverlayHost<'_, '_> {
         Ok(id)
     }
 
-    /// Encodes the row `values` as the JSON document `id`, within the limits of documents.
+    /// Encodes the row `values` as the JSON document `id`, which can have `bytes_max`.
     fn build_document(
         &self,
         table: &MappedTable,
         id: &str,
         existing: Option<&DocumentRecord>,
         values: &mut [SqlValue],
+        bytes_max: usize,
     ) -> Result<NewDocument, HostError> {
+        let limits = &Limits { document_bytes_max: bytes_max, ..self.writer.limits.clone() };
         let is_schemaless = table.table.definition.is_schemaless;
         let sent = self.statement.requested.as_ref().map(|request| &request.sent);
         // Typed columns are stored in their canonical form, and other fields as they were sent.
@@ -209,8 +218,13 @@ impl OverlayHost<'_, '_> {
         if table.kind == TableKind::Collection {
             // Encoding copies a value several times, so first refuse one that cannot fit.
             let bytes_min: usize = values.iter().map(count_string_bytes).sum();
-            if bytes_min > self.writer.limits.document_bytes_max {
-                return Err(refuse_document(input::report_oversized_row(self.writer.limits)));
+            let inline_bytes_max = self.writer.limits.document_bytes_max;
+            if bytes_max > inline_bytes_max && bytes_min > inline_bytes_max + LARGE_VALUES_BYTES_MAX
+            {
+                return Err(refuse_large_values(bytes_min).into());
+            }
+            if bytes_min > bytes_max {
+                return Err(refuse_document(input::report_oversized_row(limits)));
             }
         }
         let mut fields = table.write_fields(values, template)?;
@@ -235,7 +249,7 @@ impl OverlayHost<'_, '_> {
         if let Some(sent) = sent.filter(|sent| sent.id == id && sent.fields == fields.to_bytes()) {
             return Ok(sent.clone());
         }
-        table.prepare_document(id, &fields, self.writer.limits).map_err(refuse_document)
+        table.prepare_document(id, &fields, limits).map_err(refuse_document)
     }
 
     /// Inserts, updates or deletes a row. Its keys are enforced when the statement ends.
@@ -297,7 +311,7 @@ impl OverlayHost<'_, '_> {
             return Ok(());
         }
         let indexes = self.writer.overlay.catalog().indexes(table.id()).len();
-        let bytes = new.map_or(0, |new| new.body.len());
+        let bytes = new.map_or(0, |new| new.body.measure_memory());
         meter.spend(WRITE_UNITS + indexes * INDEX_UNITS + bytes / WRITTEN_BYTES_PER_UNIT)?;
         let operation = RowOperation::classify(old, new);
         old.map_or(Ok(()), |old| self.authorize_again(table, operation, old.record.body.view()))

@@ -12,6 +12,7 @@ mod hermitage;
 pub(super) mod hidden;
 mod hidden_commits;
 mod key_conversions;
+mod large_values;
 mod locking;
 mod sorted_builds;
 mod truncation;

@@ -397,6 +397,8 @@ fn only_known_modules_stage_documents_without_triggers() {
         "overlay",
         "maintenance/restore.rs",
         "maintenance/snapshots.rs",
+        // The rows that it stages are unchanged.
+        "maintenance/vacuum.rs",
         "write/writer.rs",
     ];
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/decide");

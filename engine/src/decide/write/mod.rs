@@ -7,5 +7,6 @@ pub(super) mod numbers;
 pub(super) mod preconditions;
 pub(super) mod preview;
 pub(super) mod references;
+pub(super) mod sizes;
 pub(super) mod target;
 pub(super) mod writer;

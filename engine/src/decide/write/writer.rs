@@ -420,19 +420,10 @@ impl OverlayWriter<'_> {
             schema::check(self.overlay, target, id, fields, self.meter)
                 .map_err(|error| self.redact_violations(target, error))?;
         }
-        let max = self.limits.document_bytes_max;
-        // The length is cheaper to find, and is never the smaller of the two sizes.
-        if now.body.len() > max && now.body.measure_for_limit() > max {
-            let bytes = now.body.measure_for_limit();
-            let detail = format!(
-                "the document would be {bytes} bytes including system fields, which exceeds the \
-                 limit of {max} (document_bytes_max)"
-            );
-            return Err(Refusal {
-                document_id: id.to_owned(),
-                ..refusal("document_too_large", detail)
-            }
-            .into());
+        // The length is cheaper to find, and is never below a size that is limited.
+        if now.body.len() > self.limits.document_bytes_max {
+            let checked = self.check_size(&now, existing.as_ref());
+            checked.map_err(|refused| Refusal { document_id: id.to_owned(), ..refused })?;
         }
         self.meter_partial_indexes(target, &now)?;
         self.overlay.stage_document(target.id, id, existing, Some(now));

@@ -222,7 +222,9 @@ impl DerivedCache {
                 // Detect removals by their history records, which give the revisions at which the
                 // entry was added and removed. Unlike the deletion from `INDEX`, this also covers
                 // an entry that was added within the same batch.
-                StoreWrite::Put { cf, key, value } if *cf == INDEX_HISTORY => {
+                StoreWrite::Put { cf, key, value }
+                    if *cf == INDEX_HISTORY && !keys::is_value_chunk(key) =>
+                {
                     let (key, added) = keys::split_index_history_key(key).ok_or_else(|| {
                         Error::malformed("a historical index entry", "corrupt key")
                     })?;

@@ -396,11 +396,11 @@ impl<'a> PredicateRun<'a> {
         body: BodyView<'_>,
         meter: &WorkMeter<'_>,
     ) -> Result<bool, QueryError> {
-        meter.spend(body.len())?;
         let mut members = MemberNames::default();
         filter.each_path(&mut |path| members.add(path));
         let document =
             body::read_view(body, &members).map_err(|e| Error::malformed("a document", e))?;
+        meter.spend(body.measure_read())?;
         filter.matches_with(&document, meter, &|predicate| match &predicate.prepared {
             Some(prepared) => self.test(&**prepared, &document),
             None => Ok(false),

@@ -22,7 +22,7 @@ use aerodb_sql::{
 };
 
 use super::execute::{PARSE_UNITS_PER_BYTE, SqlOutput};
-use super::result_parts::PartWriter;
+use super::result_parts::{PartWriter, ROW_BYTES_MAX};
 use super::table_segments::{decode_segment, encode_segment};
 use crate::catalog::credential::Principal;
 use crate::catalog::policy::SettingScope;
@@ -325,7 +325,17 @@ impl ConnectionStatement<'_> {
             result_bytes += state.temporary_tables.count_bytes();
         }
         let mut written = state.temporary_tables.list_transfers();
-        let is_too_large = result_bytes > self.result_bytes_max;
+        let result_bytes_max = match mode {
+            // The result, or its last part, can be one large row.
+            StatementMode::Interactive(_)
+                if self.can_split_result()
+                    || (row_count == 1 && self.who.can_run_transactions()) =>
+            {
+                ROW_BYTES_MAX
+            }
+            _ => self.result_bytes_max,
+        };
+        let is_too_large = result_bytes > result_bytes_max;
         match mode {
             // Some cases must run again as a transaction. A large result does not fit the Raft log,
             // which stores autocommit results.
@@ -335,7 +345,9 @@ impl ConnectionStatement<'_> {
             StatementMode::Autocommit if !written.is_empty() || !result.postponed.is_empty() => {
                 return Err(require_transaction());
             }
-            StatementMode::Interactive(_) if is_too_large => return Err(self.refuse_large_result()),
+            StatementMode::Interactive(_) if is_too_large => {
+                return Err(refuse_large_result(result_bytes_max));
+            }
             StatementMode::Interactive(transaction) => {
                 result.has_deferred_triggers = transaction.has_deferred_triggers();
                 transaction.connection_settings = Some(state.settings.clone());
@@ -484,13 +496,11 @@ impl ConnectionStatement<'_> {
             });
         }
         let returned = if let StatementMode::Interactive(transaction) = mode
-            && self.call.accepts_result_parts
-            && self.who.can_run_transactions()
+            && self.can_split_result()
         {
             let mut writer = PartWriter {
                 spool: &mut transaction.parameter_parts,
                 parts: &mut result.leading_parts,
-                result_bytes_max: self.result_bytes_max,
                 rows: Vec::new(),
                 row_bytes: 0,
             };
@@ -532,10 +542,14 @@ impl ConnectionStatement<'_> {
         changes
     }
 
-    fn refuse_large_result(&self) -> SqlError {
-        let limit = self.result_bytes_max;
-        let message = format!("a result in a transaction exceeds result_bytes_max ({limit})");
-        let hint = "Run the statement in a transaction block, or fetch fewer rows at a time.";
-        with_hint(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message), hint)
+    /// Whether the result of a statement in a transaction can have several parts.
+    fn can_split_result(&self) -> bool {
+        self.call.accepts_result_parts && self.who.can_run_transactions()
     }
+}
+
+fn refuse_large_result(limit: usize) -> SqlError {
+    let message = format!("a result in a transaction exceeds result_bytes_max ({limit})");
+    let hint = "Run the statement in a transaction block, or fetch fewer rows at a time.";
+    with_hint(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message), hint)
 }

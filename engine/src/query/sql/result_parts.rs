@@ -9,15 +9,18 @@ use aerodb_sql::base::sqlstate;
 use aerodb_sql::value::wire::pack_rows;
 use aerodb_sql::{ParameterSpool, ResultSink, RowType, SqlError, SqlMeter, SqlResult, SqlValue};
 
+use crate::base::limits::LARGE_VALUES_BYTES_MAX;
+
 /// The maximum in-memory size of the rows in one part. A single larger row gets its own part.
 const PART_BYTES_MAX: usize = 2 << 20;
+/// The size of such a row. Any stored row fits.
+pub(super) const ROW_BYTES_MAX: usize = LARGE_VALUES_BYTES_MAX + (8 << 20);
 
 /// Collects the rows of a result, and writes each full part to `spool`. The final rows stay in
 /// `rows`.
 pub(super) struct PartWriter<'a> {
     pub(super) spool: &'a mut ParameterSpool,
     pub(super) parts: &'a mut Vec<SqlResultPart>,
-    pub(super) result_bytes_max: usize,
     /// The rows that are not in a part yet. `row_bytes` is their size in memory.
     pub(super) rows: Vec<Vec<SqlValue>>,
     pub(super) row_bytes: usize,
@@ -37,8 +40,8 @@ impl ResultSink for PartWriter<'_> {
         if self.row_bytes + bytes > PART_BYTES_MAX && !self.rows.is_empty() {
             let mut packed = Vec::new();
             pack_rows(&self.rows, &mut packed);
-            if packed.len() > self.result_bytes_max {
-                let message = format!("a row exceeds result_bytes_max ({})", self.result_bytes_max);
+            if packed.len() > ROW_BYTES_MAX {
+                let message = format!("a row exceeds result_bytes_max ({ROW_BYTES_MAX})");
                 return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message));
             }
             let start = self.spool.len();

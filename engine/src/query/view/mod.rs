@@ -432,8 +432,9 @@ impl StateView {
         if !self.document_cache.serves(self.meta.revision) || self.is_marked_document(key) {
             return Ok(None);
         }
-        let cached =
-            cached.map(|bytes| DocumentRecord::decode(keys::doc_id(key), bytes)).transpose()?;
+        let cached = cached
+            .map(|bytes| DocumentRecord::decode_pair(&*self.snapshot, key, bytes))
+            .transpose()?;
         Ok(cached.filter(|document| document.revision <= self.meta.revision))
     }
 
@@ -441,7 +442,7 @@ impl StateView {
     fn decode_and_cache(&self, key: &[u8], stored: Vec<u8>) -> Result<DocumentRecord, Error> {
         let stored = Bytes::from(stored);
         // Decoded first: damaged data must not enter the cache.
-        let document = DocumentRecord::decode(keys::doc_id(key), stored.clone())?;
+        let document = DocumentRecord::decode_pair(&*self.snapshot, key, stored.clone())?;
         match self.find_marked_read(keys::doc_collection(key)) {
             None => self.document_cache.fill(key, &stored, self.meta.revision),
             // The owner of a mark reads the store itself. If it changes the row, decide and apply

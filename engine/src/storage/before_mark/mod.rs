@@ -141,6 +141,10 @@ impl KvSnapshot for BeforeMarkSnapshot {
         }
     }
 
+    fn share_files(&self, collection: u32) -> Result<Arc<dyn KvSnapshot>> {
+        self.raw.share_files(collection)
+    }
+
     fn in_memory(&self) -> Arc<dyn KvSnapshot> {
         let snapshot = Self::new(self.raw.in_memory(), self.collection, self.before);
         Arc::new(Self { may_block: false, ..snapshot })

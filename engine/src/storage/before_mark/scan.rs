@@ -61,7 +61,11 @@ impl<'a> BeforeMarkScan<'a> {
         };
         let former: Box<dyn KvScan + 'a> = match cf {
             DOC => snapshot.raw.scan(HISTORY, from, &extend(u64::MAX), reverse),
-            INDEX => snapshot.raw.scan(INDEX_HISTORY, from, &extend(snapshot.before + 1), reverse),
+            INDEX => {
+                let (first_value, _) = keys::all_values(snapshot.collection);
+                let end = extend(snapshot.before + 1).min(first_value);
+                snapshot.raw.scan(INDEX_HISTORY, from, &end, reverse)
+            }
             _ => Box::new(EmptyScan),
         };
         Self {

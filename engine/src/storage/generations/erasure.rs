@@ -3,15 +3,15 @@
 use super::RetiredStorage;
 use crate::storage::kv::{KvSnapshot, KvStore, Result, WriteBatch};
 use crate::storage::state::record::{IndexEntry, RecordView};
-use crate::storage::state::{DOC, INDEX};
+use crate::storage::state::{DOC, INDEX, INDEX_HISTORY, keys};
 
 /// The number of keys that one write deletes.
 const BATCH_KEYS_MAX: usize = 10_000;
 
 impl RetiredStorage {
-    /// Deletes the rows and index entries that were written after all `pins` in this generation's
-    /// lifetime. Its history must have expired. No read can see them then, so each node does this
-    /// by itself.
+    /// Deletes the rows, index entries and large values that were written after all `pins` in this
+    /// generation's lifetime. Its history must have expired. No read can see them then, so each
+    /// node does this by itself.
     pub(crate) fn erase_unpinned(
         &self,
         store: &dyn KvStore,
@@ -42,6 +42,10 @@ impl RetiredStorage {
                     store.write(std::mem::take(&mut batch), false)?;
                 }
             }
+        }
+        let (from, to) = keys::value_range(self.id.collection, last_pin + 1..self.lifetime().end);
+        if from < to {
+            batch.delete_range(INDEX_HISTORY, from, to);
         }
         store.write(batch, false)
     }

@@ -201,6 +201,10 @@ impl KvSnapshot for GenerationSnapshot {
         )
     }
 
+    fn share_files(&self, collection: u32) -> Result<Arc<dyn KvSnapshot>> {
+        self.files.share_files(collection)
+    }
+
     fn in_memory(&self) -> Arc<dyn KvSnapshot> {
         Arc::new(Self { files: self.files.in_memory(), tables: self.tables.clone() })
     }

@@ -121,7 +121,9 @@ fn translate_batch(tables: &TruncatedTables, batch: &mut WriteBatch) {
                     (*from, *to) = table.current.encode_range(from, to);
                 }
             }
-            StoreWrite::DeleteRange { cf: INDEX_HISTORY, from, to } => {
+            StoreWrite::DeleteRange { cf: INDEX_HISTORY, from, to }
+                if !keys::is_value_chunk(from) =>
+            {
                 for retired in find(from).into_iter().flat_map(|table| &table.retired) {
                     let (from, to) = retired.id.encode_range(from, to);
                     retired_entries.delete_range(INDEX, from, to);

@@ -174,6 +174,11 @@ impl KvSnapshot for ErrorReporting<Arc<dyn KvSnapshot>> {
         })
     }
 
+    fn share_files(&self, collection: u32) -> Result<Arc<dyn KvSnapshot>> {
+        let inner = self.inner.share_files(collection)?;
+        Ok(Arc::new(ErrorReporting { inner, on_error: self.on_error.clone() }))
+    }
+
     fn in_memory(&self) -> Arc<dyn KvSnapshot> {
         Arc::new(ErrorReporting { inner: self.inner.in_memory(), on_error: self.on_error.clone() })
     }

@@ -295,6 +295,13 @@ pub trait KvSnapshot: Send + Sync {
         Box::new(ChainedScan { snapshot: self, cf, ranges: ranges.into_iter(), running: None })
     }
 
+    /// The snapshot of the stored pairs from which this one reads `collection`, for later reads.
+    /// It translates, hides and records nothing.
+    ///
+    /// # Errors
+    /// [`StoreErrorKind::NotInMemory`] if this snapshot must not block.
+    fn share_files(&self, collection: u32) -> Result<Arc<dyn KvSnapshot>>;
+
     /// A memory-only version of this snapshot, for callers that must not block. A read fails with
     /// [`StoreErrorKind::NotInMemory`] if it needs disk I/O or would skip too many tombstones.
     fn in_memory(&self) -> Arc<dyn KvSnapshot>;
@@ -342,6 +349,10 @@ impl KvSnapshot for EmptySnapshot {
 
     fn scan<'a>(&'a self, _: Cf, _: &[u8], _: &[u8], _: bool) -> Box<dyn KvScan + 'a> {
         Box::new(EmptyScan)
+    }
+
+    fn share_files(&self, _collection: u32) -> Result<Arc<dyn KvSnapshot>> {
+        Ok(Arc::new(Self))
     }
 
     fn in_memory(&self) -> Arc<dyn KvSnapshot> {

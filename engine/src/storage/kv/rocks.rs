@@ -673,6 +673,18 @@ impl KvSnapshot for RocksSnapshot {
         }
     }
 
+    fn share_files(&self, _collection: u32) -> Result<Arc<dyn KvSnapshot>> {
+        if !self.reads_disk {
+            let detail = "later reads may need the disk";
+            return Err(Error::new(StoreErrorKind::NotInMemory, "sharing a snapshot", detail));
+        }
+        Ok(Arc::new(Self {
+            shared: self.shared.clone(),
+            families: self.families,
+            reads_disk: true,
+        }))
+    }
+
     fn in_memory(&self) -> Arc<dyn KvSnapshot> {
         Arc::new(Self { shared: self.shared.clone(), families: self.families, reads_disk: false })
     }

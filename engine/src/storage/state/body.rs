@@ -46,12 +46,25 @@ pub(super) fn measure_empty_document(id: &[u8]) -> usize {
 
 /// An owned body. It dereferences to its JSON, which a packed row renders on first use. Code that
 /// runs for each row should use [`Self::view`] instead.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub enum RecordBody {
     /// A JSON object.
     Json(Bytes),
     /// A packed row.
     Packed(Arc<PackedBody>),
+}
+
+/// The copy of a row with large values does not share what was loaded or rendered. A version that
+/// is kept therefore does not grow when someone reads a copy.
+impl Clone for RecordBody {
+    #[inline]
+    fn clone(&self) -> Self {
+        match self {
+            Self::Json(json) => Self::Json(json.clone()),
+            Self::Packed(packed) if packed.row.has_large_values() => packed.copy_unloaded(),
+            Self::Packed(packed) => Self::Packed(packed.clone()),
+        }
+    }
 }
 
 /// A packed row with the ID from its key and the system fields from its record.
@@ -67,6 +80,11 @@ pub struct PackedBody {
 impl PackedBody {
     fn view(&self) -> PackedView<'_> {
         PackedView { id: &self.id, stamp: self.stamp, row: self.row.view() }
+    }
+
+    #[cold]
+    fn copy_unloaded(&self) -> RecordBody {
+        RecordBody::from_parts(&self.id, self.stamp, self.row.clone())
     }
 
     /// Replaces the system fields, and discards the cached JSON that contains the old ones.
@@ -106,13 +124,49 @@ impl RecordBody {
         }
     }
 
-    /// The size that `document_bytes_max` limits: that of the JSON, except that each byte of a
-    /// `Bytes` cell counts once.
+    /// The size that `document_bytes_max` limits: that of the JSON without large values, except
+    /// that each byte of a `Bytes` cell counts once.
     pub(crate) fn measure_for_limit(&self) -> usize {
+        self.view().measure_inline() - self.packed_row().map_or(0, RowView::count_bytea_bytes)
+    }
+
+    /// The memory that keeping a copy takes. It excludes the large values that are in the store.
+    #[inline]
+    pub(crate) fn measure_memory(&self) -> usize {
         match self {
-            Self::Json(json) => json.len(),
-            Self::Packed(packed) => self.len() - packed.row.view().count_bytea_bytes(),
+            Self::Packed(packed) if packed.row.has_large_values() => {
+                self.view().measure_inline() + packed.row.view().count_held_bytes()
+            }
+            _ => self.len(),
         }
+    }
+
+    /// The row, unless the body is JSON.
+    #[inline]
+    pub(crate) fn packed_row(&self) -> Option<RowView<'_>> {
+        match self {
+            Self::Json(_) => None,
+            Self::Packed(packed) => Some(packed.row.view()),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn has_large_values(&self) -> bool {
+        matches!(self, Self::Packed(packed) if packed.row.has_large_values())
+    }
+
+    /// Moves the values beyond `inline_bytes_max` out of a packed row. `replaced` is the version
+    /// that this one will replace.
+    #[inline]
+    pub(crate) fn separate_values(self, replaced: Option<&Self>, inline_bytes_max: usize) -> Self {
+        if self.len() > inline_bytes_max
+            && let BodyView::Packed(PackedView { id, stamp, row }) = self.view()
+            && let Some(row) =
+                row.separate_values(id, replaced.and_then(Self::packed_row), inline_bytes_max)
+        {
+            return Self::from_parts(id, stamp, row);
+        }
+        self
     }
 
     /// Whether the body has no bytes. This does not render a packed row.
@@ -194,6 +248,29 @@ impl<'a> BodyView<'a> {
         match self {
             Self::Json(json) => json.len(),
             Self::Packed(packed) => packed.row.measure_json(packed.stamp.revision),
+        }
+    }
+
+    /// The size of the JSON without the large values.
+    #[inline]
+    pub(crate) fn measure_inline(&self) -> usize {
+        match self {
+            Self::Packed(packed) if packed.row.has_large_values() => {
+                self.len() - packed.row.measure_large_json()
+            }
+            _ => self.len(),
+        }
+    }
+
+    /// The size for which a reader of single fields is charged. It excludes the large values that
+    /// have not been loaded.
+    #[inline]
+    pub(crate) fn measure_read(&self) -> usize {
+        match self {
+            Self::Packed(PackedView { row, .. }) if row.has_large_values() => {
+                self.measure_inline() + row.count_held_bytes() + row.count_loaded_bytes()
+            }
+            _ => self.len(),
         }
     }
 

@@ -8,11 +8,14 @@
 //! change         collection:u32 revision:u64 position:u32
 //! index          collection:u32 index:u32 values id
 //! index_history  collection:u32 index:u32 values id 0x00 added:u64
+//!                collection:u32 0xFE000000 location chunk:u32 0x00 added:u64     large values
 //! meta           tag:u8 …
 //! ```
 //!
 //! The stored keys of a truncated table in `doc` and `index` also name a
 //! [generation](crate::storage::generations).
+
+use std::ops::Range;
 
 use aerodb_proto::KeyForm;
 
@@ -161,6 +164,45 @@ pub(crate) fn index_end(collection: u32, index: u32) -> Vec<u8> {
         Some(next) => index_prefix(collection, next),
         None => collection_end(collection),
     }
+}
+
+/// Takes the place of an index ID in the keys of large values. No index has so high an ID.
+const LARGE_VALUES: u32 = 0xFE00_0000;
+
+/// The key of one chunk of a large value. It ends like the key of a former index entry that was
+/// added at `revision`, so garbage collection treats both alike.
+pub(crate) fn value_chunk(
+    collection: u32,
+    revision: u64,
+    position: u32,
+    slot: u16,
+    chunk: u32,
+) -> Vec<u8> {
+    key(&[
+        &encode_index_prefix(collection, LARGE_VALUES),
+        &revision.to_be_bytes(),
+        &position.to_be_bytes(),
+        &slot.to_be_bytes(),
+        &chunk.to_be_bytes(),
+        &[0],
+        &revision.to_be_bytes(),
+    ])
+}
+
+/// The keys of the large values that `revisions` have stored in `collection`.
+pub(crate) fn value_range(collection: u32, revisions: Range<u64>) -> (Vec<u8>, Vec<u8>) {
+    let prefix = encode_index_prefix(collection, LARGE_VALUES);
+    (key(&[&prefix, &revisions.start.to_be_bytes()]), key(&[&prefix, &revisions.end.to_be_bytes()]))
+}
+
+/// The keys of all large values of `collection`. They follow those of its indexes.
+pub(crate) fn all_values(collection: u32) -> (Vec<u8>, Vec<u8>) {
+    value_range(collection, 0..u64::MAX)
+}
+
+/// Whether a key in `index_history` is that of a large value.
+pub(crate) fn is_value_chunk(key: &[u8]) -> bool {
+    entry_index(key) == Some(LARGE_VALUES)
 }
 
 /// A position in an index. `rest` is already encoded.

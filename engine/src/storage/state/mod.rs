@@ -5,6 +5,7 @@ pub(crate) mod entry_id;
 pub(crate) mod entry_role;
 pub(crate) mod entry_run;
 pub(crate) mod keys;
+pub(crate) mod large_value;
 pub(crate) mod marks;
 pub(crate) mod ordinals;
 pub(crate) mod packed_row;
@@ -28,7 +29,8 @@ pub(crate) const INDEX: Cf = Cf(1);
 pub(crate) const CHANGE: Cf = Cf(2);
 /// Earlier versions, each with the revision interval in which it was current.
 pub(crate) const HISTORY: Cf = Cf(3);
-/// Former index entries, each with the revision interval in which it was current.
+/// Former index entries, each with the revision interval in which it was current, and the chunks of
+/// [large values](large_value).
 pub(crate) const INDEX_HISTORY: Cf = Cf(4);
 /// Counters, membership, catalog, sessions, idempotency.
 pub(crate) const META: Cf = Cf(5);

@@ -1,13 +1,18 @@
 //! The state's value formats. A document is a small header followed by a packed row or by the JSON
 //! that readers receive.
 
-use aerodb_proto::{IndexChange, PutDoc, RewriteDoc};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use aerodb_proto::{IndexChange, LoggedValue, PutDoc, RewriteDoc};
 use bytes::{Buf, Bytes};
 
-use crate::storage::kv::Error;
+use crate::storage::kv::{Error, KvSnapshot};
 use crate::storage::state::body::{BodyView, PackedView, RecordBody, RowStamp};
 use crate::storage::state::entry_role::EntryRole;
-use crate::storage::state::packed_row::{PackedRow, RowView};
+use crate::storage::state::keys;
+use crate::storage::state::large_value::{LargeValue, ValueDigest, ValueReference};
+use crate::storage::state::packed_row::{self, PackedRow, RowView};
 
 const VERSION: u8 = 1;
 /// The format version of a document whose header ends with a reserved `xmin`.
@@ -47,20 +52,68 @@ impl DocumentRecord {
         if self.reserved_xmin == 0 { self.revision } else { self.reserved_xmin }
     }
 
+    /// Encodes this version with its large values inside it, so that [`Self::decode_inline`] needs
+    /// no store.
     pub(crate) fn encode(&self) -> Vec<u8> {
+        let inline;
         let content = match self.body.view() {
             BodyView::Json(json) => StoredContent::Json(json),
+            BodyView::Packed(PackedView { id, stamp, row }) if row.has_large_values() => {
+                inline = row.inline_values(id);
+                StoredContent::Packed { updated_ms: stamp.updated_ms, row: &inline.bytes }
+            }
             BodyView::Packed(PackedView { stamp, row, .. }) => {
-                StoredContent::Packed { updated_ms: stamp.updated_ms, row: row.0 }
+                StoredContent::Packed { updated_ms: stamp.updated_ms, row: row.bytes }
             }
         };
         let Self { revision, created_ms, reserved_xmin, .. } = *self;
         RecordView { revision, created_ms, reserved_xmin, content }.encode()
     }
 
-    /// Decodes a version of the document `id`.
-    pub(crate) fn decode(id: &[u8], bytes: impl Into<Bytes>) -> Result<Self, Error> {
-        let mut bytes: Bytes = bytes.into();
+    /// Decodes the version that `snapshot` has for the document `id`.
+    #[inline]
+    pub(crate) fn decode(
+        snapshot: &dyn KvSnapshot,
+        collection: u32,
+        id: &[u8],
+        bytes: impl Into<Bytes>,
+    ) -> Result<Self, Error> {
+        Self::decode_with(id, bytes.into(), |row| row.open_values(snapshot, collection))
+    }
+
+    /// Like [`Self::decode`], for the document at `key` in `doc`.
+    #[inline]
+    pub(crate) fn decode_pair(
+        snapshot: &dyn KvSnapshot,
+        key: &[u8],
+        bytes: impl Into<Bytes>,
+    ) -> Result<Self, Error> {
+        Self::decode(snapshot, keys::doc_collection(key), keys::doc_id(key), bytes)
+    }
+
+    /// Like [`Self::decode_pair`], but takes a snapshot only for a row with large values.
+    #[inline]
+    pub(crate) fn decode_latest(
+        take_snapshot: impl FnOnce() -> Arc<dyn KvSnapshot>,
+        key: &[u8],
+        bytes: Bytes,
+    ) -> Result<Self, Error> {
+        Self::decode_with(keys::doc_id(key), bytes, |row| {
+            row.open_values(&*take_snapshot(), keys::doc_collection(key))
+        })
+    }
+
+    /// Decodes a version that has no large values.
+    pub(crate) fn decode_inline(id: &[u8], bytes: impl Into<Bytes>) -> Result<Self, Error> {
+        Self::decode_with(id, bytes.into(), |row| row.attach_values(|_| None))
+    }
+
+    #[inline]
+    fn decode_with(
+        id: &[u8],
+        mut bytes: Bytes,
+        attach_values: impl FnOnce(&mut PackedRow) -> Result<(), Error>,
+    ) -> Result<Self, Error> {
         let RecordView { revision, created_ms, reserved_xmin, content } =
             RecordView::parse(&bytes)?;
         // Advance in place, because slicing would create a second owner of the buffer.
@@ -73,47 +126,93 @@ impl DocumentRecord {
             StoredContent::Packed { updated_ms, row } => {
                 let header_bytes = bytes.len() - row.len();
                 bytes.advance(header_bytes);
-                let stamp = RowStamp { revision, created_ms, updated_ms };
-                RecordBody::from_parts(id, stamp, PackedRow::parse(bytes)?)
+                let mut row = PackedRow::parse(bytes)?;
+                if row.view().has_large_values() {
+                    attach_values(&mut row)?;
+                }
+                RecordBody::from_parts(id, RowStamp { revision, created_ms, updated_ms }, row)
             }
         };
         Ok(Self { revision, created_ms, reserved_xmin, body })
     }
 
-    /// The version that `put` writes at `revision`.
-    pub(crate) fn from_put(put: &PutDoc, revision: u64) -> Result<Self, Error> {
+    /// The version that `put` writes at `revision`. Fails if it shares a large value with the
+    /// version that it replaces, unless that is passed as `replaced`.
+    pub(crate) fn from_put(
+        put: &PutDoc,
+        revision: u64,
+        replaced: Option<&Self>,
+    ) -> Result<Self, Error> {
+        let replaced = replaced.and_then(|it| it.body.packed_row());
+        Self::from_put_with(put, revision, |reference| {
+            match put.large_values.iter().find(|it| it.digest == reference.digest[..]) {
+                Some(logged) => Some(LargeValue::in_memory(reference, logged.content.clone())),
+                None => replaced?.find_equal_value(&reference.digest).cloned(),
+            }
+        })
+    }
+
+    fn from_put_with(
+        put: &PutDoc,
+        revision: u64,
+        find_value: impl FnMut(ValueReference) -> Option<LargeValue>,
+    ) -> Result<Self, Error> {
         let PutDoc { created_ms, updated_ms, reserved_xmin, .. } = *put;
         let body = if put.packed_row.is_empty() {
             RecordBody::Json(put.body.clone())
         } else {
-            let stamp = RowStamp { revision, created_ms, updated_ms };
-            RecordBody::from_parts(&put.id, stamp, PackedRow::parse(put.packed_row.clone())?)
+            let mut row = PackedRow::parse(put.packed_row.clone())?;
+            if row.view().has_large_values() {
+                row.attach_values(find_value)?;
+            }
+            RecordBody::from_parts(&put.id, RowStamp { revision, created_ms, updated_ms }, row)
         };
         Ok(Self { revision, created_ms, reserved_xmin, body })
     }
 
-    /// The effect that writes this version.
+    /// The effect that writes this version over `replaced`.
     #[inline]
     pub(crate) fn to_put(
         &self,
         collection_id: u32,
         id: Bytes,
-        previous_revision: u64,
+        replaced: Option<&Self>,
         indexes: Vec<IndexChange>,
     ) -> PutDoc {
         let Self { created_ms, reserved_xmin, .. } = *self;
         let LoggedBody { body, packed_row, updated_ms } = LoggedBody::new(&self.body);
+        let large_values =
+            if self.body.has_large_values() { self.log_new_values(replaced) } else { Vec::new() };
         PutDoc {
             collection_id,
             id,
             body,
-            previous_revision,
+            previous_revision: replaced.map_or(0, |replaced| replaced.revision),
             created_ms,
             indexes,
             reserved_xmin,
             packed_row,
             updated_ms,
+            large_values,
         }
+    }
+
+    /// The large values that `replaced` lacks.
+    pub(crate) fn list_new_values<'r>(
+        &'r self,
+        replaced: Option<&'r Self>,
+    ) -> impl Iterator<Item = &'r LargeValue> {
+        let replaced = replaced.and_then(|it| it.body.packed_row());
+        self.body.packed_row().into_iter().flat_map(move |row| row.list_new_values(replaced))
+    }
+
+    #[cold]
+    fn log_new_values(&self, replaced: Option<&Self>) -> Vec<LoggedValue> {
+        let logged = self.list_new_values(replaced).map(|value| LoggedValue {
+            digest: Bytes::copy_from_slice(&value.reference.digest),
+            content: value.content().clone(),
+        });
+        logged.collect()
     }
 }
 
@@ -128,12 +227,28 @@ pub(crate) fn describe_rewrite(
     RewriteDoc { collection_id, id, revision, body, packed_row, updated_ms }
 }
 
-/// The JSON of the document that `put` writes at `revision`, for tools that read the log.
-///
-/// # Errors
-/// When its packed row is damaged.
-pub fn render_logged_document(put: &PutDoc, revision: u64) -> Result<Bytes, Error> {
-    Ok(DocumentRecord::from_put(put, revision)?.body.into_json())
+/// Renders the documents of a log, for tools that read it from its start.
+#[derive(Clone, Debug, Default)]
+pub struct LogRenderer {
+    /// All large values so far, because an update does not log those that it keeps.
+    values: BTreeMap<ValueDigest, Bytes>,
+}
+
+impl LogRenderer {
+    /// The JSON of the document that `put` writes at `revision`.
+    ///
+    /// # Errors
+    /// When its packed row is damaged, or has a large value that no earlier call has seen.
+    pub fn render(&mut self, put: &PutDoc, revision: u64) -> Result<Bytes, Error> {
+        for value in &put.large_values {
+            let digest = value.digest[..].try_into().map_err(|_| corruption_error("digest"))?;
+            self.values.insert(digest, value.content.clone());
+        }
+        let record = DocumentRecord::from_put_with(put, revision, |reference| {
+            Some(LargeValue::in_memory(reference, self.values.get(&reference.digest)?.clone()))
+        });
+        Ok(record?.body.into_json())
+    }
 }
 
 /// The fields in which an effect holds a body.
@@ -152,7 +267,7 @@ impl LoggedBody {
             }
             RecordBody::Packed(packed) => Self {
                 body: Bytes::new(),
-                packed_row: packed.row.0.clone(),
+                packed_row: packed.row.bytes.clone(),
                 updated_ms: packed.stamp.updated_ms,
             },
         }
@@ -222,9 +337,49 @@ impl<'a> RecordView<'a> {
         Self { content, ..self }
     }
 
-    /// The body, given that this is a version of the document `id`.
+    /// This version with the same row in another encoding.
+    pub(crate) fn with_row(self, row: &'a [u8]) -> Self {
+        match self.content {
+            StoredContent::Json(_) => self,
+            StoredContent::Packed { updated_ms, .. } => {
+                Self { content: StoredContent::Packed { updated_ms, row }, ..self }
+            }
+        }
+    }
+
+    #[inline]
+    pub(crate) fn has_large_values(&self) -> bool {
+        match self.content {
+            StoredContent::Json(_) => false,
+            StoredContent::Packed { row, .. } => packed_row::has_large_values(row),
+        }
+    }
+
+    /// The row, if it has large values. Only their references can be read from it.
+    #[inline]
+    pub(crate) fn find_referring_row(&self) -> Result<Option<RowView<'a>>, Error> {
+        match self.content {
+            StoredContent::Packed { row, .. } if self.has_large_values() => {
+                RowView::parse(row).map(Some)
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// The references to large values.
+    #[inline]
+    pub(crate) fn list_references(&self) -> Result<Vec<ValueReference>, Error> {
+        let Some(row) = self.find_referring_row()? else { return Ok(Vec::new()) };
+        Ok(row.list_references().map(|(_, reference)| reference).collect())
+    }
+
+    /// The body, given that this is a version of the document `id`. Fails for a row with large
+    /// values, which must be decoded as a [`DocumentRecord`].
     #[inline]
     pub(crate) fn body(&self, id: &'a [u8]) -> Result<BodyView<'a>, Error> {
+        if self.has_large_values() {
+            return Err(corruption_error("reference to a large value"));
+        }
         Ok(match self.content {
             StoredContent::Json(json) => BodyView::Json(json),
             StoredContent::Packed { updated_ms, row } => {
@@ -292,9 +447,18 @@ impl HistoryRecord {
         bytes
     }
 
-    pub(crate) fn decode(id: &[u8], mut bytes: Vec<u8>) -> Result<Self, Error> {
+    /// Decodes a version that `snapshot` has in the history of the document `id`.
+    pub(crate) fn decode(
+        snapshot: &dyn KvSnapshot,
+        collection: u32,
+        id: &[u8],
+        mut bytes: Vec<u8>,
+    ) -> Result<Self, Error> {
         let to = read_u64(&bytes, 0).ok_or_else(|| corruption_error("earlier version"))?;
-        Ok(Self { to, document: DocumentRecord::decode(id, bytes.split_off(8))? })
+        Ok(Self {
+            to,
+            document: DocumentRecord::decode(snapshot, collection, id, bytes.split_off(8))?,
+        })
     }
 
     /// Returns the end of the interval and the encoded [`DocumentRecord`] without copying.
@@ -329,8 +493,8 @@ pub(crate) struct ChangeRecord {
     /// The cumulative size of the collection's history ([`ChangeRecord::bytes`]) up to and
     /// including this event, or 0 if the event predates this counter.
     pub(crate) written: u64,
-    /// The `index_history` keys of the entries that this change removed. They are garbage-collected
-    /// with the event. After `TRUNCATE`, they can be those of other documents.
+    /// The `index_history` keys of the entries and large values that this change removed. They are
+    /// garbage-collected with the event. After `TRUNCATE`, they can be those of other documents.
     pub(crate) former_entries: Vec<Vec<u8>>,
 }
 
@@ -466,6 +630,7 @@ pub(super) fn corruption_error(what: &'static str) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::kv::EmptySnapshot;
 
     #[test]
     fn records_decode_as_encoded() {
@@ -481,11 +646,14 @@ mod tests {
         assert_eq!(view.revision, 7);
         assert!(matches!(view.body(b"x"), Ok(BodyView::Json(b"{}"))));
         assert!(RecordView::parse(&encoded[..DocumentRecord::HEADER]).is_err());
-        assert_eq!(DocumentRecord::decode(b"x", encoded).ok(), Some(reserved));
+        assert_eq!(DocumentRecord::decode_inline(b"x", encoded).ok(), Some(reserved));
         let past = HistoryRecord::encode(8, &document.encode());
-        assert_eq!(DocumentRecord::decode(b"x", document.encode()).unwrap(), document);
+        assert_eq!(DocumentRecord::decode_inline(b"x", document.encode()).unwrap(), document);
         assert_eq!(HistoryRecord::decode_to(&past).ok(), Some(8));
-        assert_eq!(HistoryRecord::decode(b"x", past).ok(), Some(HistoryRecord { to: 8, document }));
+        assert_eq!(
+            HistoryRecord::decode(&EmptySnapshot, 1, b"x", past).ok(),
+            Some(HistoryRecord { to: 8, document })
+        );
         for former_entries in [vec![], vec![b"one".to_vec(), vec![]]] {
             for written in [0, 9] {
                 let (id, former_entries) = (Bytes::from_static(b"x"), former_entries.clone());
@@ -507,9 +675,9 @@ mod tests {
 
     #[test]
     fn damaged_records_are_errors() {
-        assert!(DocumentRecord::decode(b"x", vec![]).is_err());
-        assert!(DocumentRecord::decode(b"x", vec![9; 30]).is_err());
-        assert!(HistoryRecord::decode(b"x", vec![1, 2]).is_err());
+        assert!(DocumentRecord::decode_inline(b"x", vec![]).is_err());
+        assert!(DocumentRecord::decode_inline(b"x", vec![9; 30]).is_err());
+        assert!(HistoryRecord::decode(&EmptySnapshot, 1, b"x", vec![1, 2]).is_err());
         assert!(ChangeRecord::decode(&[VERSION, 7, 0, 0]).is_err());
         assert!(
             ChangeRecord::decode(&[VERSION_WITH_ENTRIES, 1, 0, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 1])

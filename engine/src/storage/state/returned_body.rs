@@ -6,7 +6,8 @@ use super::body::{BodyView, PackedView, RecordBody};
 use super::packed_row::PackedRow;
 
 /// The type in which a read returns a body. [`Bytes`] is always JSON. [`RecordBody`] keeps a packed
-/// row, for a caller that writes its own output from the cells.
+/// row, for a caller that writes its own output from the cells. Its large values are loaded,
+/// because that caller must not block.
 pub trait ReturnedBody: From<Bytes> + Clone + Send + Sync + 'static {
     /// Converts a stored body, without copying JSON.
     fn from_stored(body: RecordBody) -> Self;
@@ -49,15 +50,18 @@ impl ReturnedBody for Bytes {
 impl ReturnedBody for RecordBody {
     #[inline]
     fn from_stored(body: RecordBody) -> Self {
-        body
+        if body.has_large_values() { Self::copy_from(body.view()) } else { body }
     }
 
     #[inline]
     fn copy_from(body: BodyView<'_>) -> Self {
         match body {
             BodyView::Json(json) => Self::Json(Bytes::copy_from_slice(json)),
+            BodyView::Packed(PackedView { id, stamp, row }) if row.has_large_values() => {
+                Self::from_parts(id, stamp, row.inline_values(id))
+            }
             BodyView::Packed(PackedView { id, stamp, row }) => {
-                Self::from_parts(id, stamp, PackedRow(Bytes::copy_from_slice(row.0)))
+                Self::from_parts(id, stamp, PackedRow::copy_from(row))
             }
         }
     }

@@ -382,12 +382,12 @@ impl<'a> DocumentReader<'a> {
         let fetch = move || {
             let (mut found, mut bytes) = (Vec::new(), 0);
             for ids in ids.chunks(ids_max) {
-                for document in view.get_many_at::<Body>(&collection, ids, revision)? {
+                let batch =
+                    view.get_many_within::<Body>(&collection, ids, revision, bytes_max - bytes)?;
+                let Some(batch) = batch else { return Ok(None) };
+                for document in batch {
                     bytes += document.body.measure_json();
                     found.push(document.body);
-                }
-                if bytes > bytes_max {
-                    return Ok(None);
                 }
             }
             Ok(Some(found))

@@ -10,6 +10,7 @@
 mod change_cache;
 mod filter_work;
 mod groups;
+mod large_rows;
 mod metrics;
 mod page;
 mod subscription;
@@ -31,6 +32,7 @@ use aerodb_api_http::error::{Code, Problem};
 use change_cache::{ChangeCache, CollectionEpoch};
 use groups::SubscriberGroups;
 pub use groups::{CollectionAccess, EventBatch, GroupEvent, GroupFollower};
+pub use large_rows::{has_large_rows, omit_large_values};
 pub use metrics::Metrics;
 pub use page::{ChangeBatch, SubscribedChange};
 pub use subscription::Subscription;

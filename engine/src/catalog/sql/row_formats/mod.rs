@@ -105,7 +105,7 @@ impl ColumnLocator {
 
 impl MappedTable {
     /// Whether this is a stored table with declared columns. Only such tables use packed rows.
-    fn has_typed_rows(&self) -> bool {
+    pub(crate) fn has_typed_rows(&self) -> bool {
         self.kind == TableKind::Collection && !self.table.definition.is_schemaless
     }
 
@@ -145,7 +145,7 @@ pub(crate) fn has_same_cells(
     let is_cell = |name: &str| !name.starts_with('_');
     match (a.body.view(), b.body.view()) {
         (BodyView::Packed(a), BodyView::Packed(b)) => {
-            members.names().all(|name| is_cell(name) && a.row.find(name) == b.row.find(name))
+            members.names().all(|name| is_cell(name) && a.row.has_same_cell(b.row, name))
         }
         (BodyView::Json(document), BodyView::Packed(packed))
         | (BodyView::Packed(packed), BodyView::Json(document)) => members

@@ -59,7 +59,7 @@ impl SlotLocator {
 impl MappedTable {
     /// Packs the fields that [`Self::write_fields`] would return, and rounds `values` as it does.
     /// Returns `None` if the row needs that function and [`Self::prepare_document`], for example
-    /// because it is near a limit, or because `old` has fields that are not columns.
+    /// because it is near `bytes_max`, or because `old` has fields that are not columns.
     ///
     /// # Errors
     /// When a value cannot be stored.
@@ -69,13 +69,11 @@ impl MappedTable {
         values: &mut [SqlValue],
         old: Option<&RecordBody>,
         bytea_form: ByteaForm,
+        bytes_max: usize,
         limits: &Limits,
     ) -> SqlResult<Option<PackedRow>> {
         let string_bytes: usize = values.iter().map(count_string_bytes).sum();
-        if !self.has_typed_rows()
-            || string_bytes > limits.document_bytes_max
-            || check_key(id).is_err()
-        {
+        if !self.has_typed_rows() || string_bytes > bytes_max || check_key(id).is_err() {
             return Ok(None);
         }
         let old = old.map(|old| StoredCells::split(old.view()));
@@ -119,8 +117,7 @@ impl MappedTable {
         }
         let fits = |row: &PackedRow| {
             let json_bytes = row.view().measure_json(u64::MAX);
-            json_bytes <= limits.document_bytes_max
-                || json_bytes - row.view().count_bytea_bytes() <= limits.document_bytes_max
+            json_bytes <= bytes_max || json_bytes - row.view().count_bytea_bytes() <= bytes_max
         };
         Ok(packer.finish().filter(fits))
     }

@@ -65,7 +65,7 @@ pub(in crate::decide) fn write(
     if let Some((guard, listed)) = writer.guard.zip(bulk.listed.as_ref()) {
         guard.is_read_back.set(listed.is_read_back);
     }
-    let written = write_each(writer, &target, operation, &matching, change.as_ref())?;
+    let written = write_each(writer, &target, operation, &matching, change.as_ref(), bulk)?;
     let matched = written.len() as u64;
     let cascaded = references::enforce(writer)?;
     if let Some(listed) = &bulk.listed {
@@ -85,13 +85,15 @@ pub(in crate::decide) fn write(
 }
 
 /// Patches or deletes the documents `ids`. Returns those that no trigger has skipped, as the patch
-/// left them or as they were before their deletion.
+/// left them or as they were before their deletion. Deleted ones have a body only if `bulk` lists
+/// them.
 fn write_each(
     writer: &mut OverlayWriter<'_>,
     target: &TargetCollection,
     operation: AccessOperation,
     ids: &[String],
     change: Option<&DocumentPatch>,
+    bulk: &BulkWrite,
 ) -> Result<Vec<DocumentRef>, DecideError> {
     let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
     let mut written = Vec::with_capacity(ids.len());
@@ -107,8 +109,21 @@ fn write_each(
                 let patched = writer.patch_existing(target, id, change, existing)?;
                 bytes += patched.reference.body.len();
                 written.extend(patched.into_reference());
-            } else if writer.delete_existing(target, id, existing.clone())? {
-                written.extend(existing.map(|old| WrittenDocument::unchanged(id, old).reference));
+            } else if writer.delete_existing(target, id, existing.clone())?
+                && let Some(old) = existing
+            {
+                written.push(if bulk.listed.is_some() {
+                    // `staged_bytes` lacks the large values that this renders. It can reach twice
+                    // the limit.
+                    bytes += old.body.len().saturating_sub(old.body.measure_memory()) / 2;
+                    WrittenDocument::unchanged(id, old).reference
+                } else {
+                    DocumentRef {
+                        id: (*id).to_owned(),
+                        revision: old.revision,
+                        ..Default::default()
+                    }
+                });
             }
             let max = writer.limits.transaction_bytes_max;
             // `staged_bytes` counts both the old and the new version of each document.

@@ -125,6 +125,14 @@ pub(in crate::decide) fn compute_changes(
         IndexChangeSet { indexes: Vec::new(), freed: Vec::new(), claimed: Vec::new() };
     let indexes = overlay.catalog().indexes(collection);
     let Some(members) = overlay.catalog().indexed_members(collection) else { return Ok(changes) };
+    // Load large values into copies, because the staged versions are kept.
+    let copies;
+    let (base, now) = if base.iter().chain(&now).any(|it| it.body.has_large_values()) {
+        copies = (base.cloned(), now.cloned());
+        (copies.0.as_ref(), copies.1.as_ref())
+    } else {
+        (base, now)
+    };
     let is_packed =
         matches!(now.or(base), Some(DocumentRecord { body: RecordBody::Packed(_), .. }));
     // The fields are read when the first index needs them.

@@ -145,7 +145,7 @@ impl OverlayHost<'_, '_> {
         while let Some((key, value)) = stored.next().map_err(Error::from)? {
             let id = parse_id(key)?;
             let mut row =
-                DocumentRecord::decode(id.as_bytes(), value.to_vec()).map_err(Error::from)?;
+                DocumentRecord::decode_pair(former, key, value.to_vec()).map_err(Error::from)?;
             upgrade_record(&column_changes, &mut row)?;
             self.queue_if_referenced(table.id, DocumentVersion::new(id, row), meter)?;
         }
@@ -221,7 +221,7 @@ impl OverlayHost<'_, '_> {
                 continue;
             }
             let mut row =
-                DocumentRecord::decode(id.as_bytes(), value.to_vec()).map_err(Error::from)?;
+                DocumentRecord::decode_pair(&*stored, key, value.to_vec()).map_err(Error::from)?;
             upgrade_record(&column_changes, &mut row)?;
             batch_bytes += key.len() + row.body.len();
             batch.push(DocumentVersion::new(id, row));

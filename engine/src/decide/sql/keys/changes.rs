@@ -69,7 +69,7 @@ fn decode_version(decoder: &mut ItemDecoder<'_>) -> SqlResult<Option<DocumentVer
         return Ok(None);
     }
     let id = String::decode(decoder)?;
-    let record = decoder.read_bytes(|bytes| DocumentRecord::decode(id.as_bytes(), bytes))?;
+    let record = decoder.read_bytes(|bytes| DocumentRecord::decode_inline(id.as_bytes(), bytes))?;
     Ok(Some(DocumentVersion { id, record }))
 }
 

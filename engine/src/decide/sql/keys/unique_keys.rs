@@ -79,7 +79,7 @@ impl OverlayHost<'_, '_> {
         let key = keys::index_position(collection, index.definition.id, values);
         for id in self.list_indexed_ids((collection, index), &key, usize::MAX, meter)? {
             let Some(other) = self.writer.overlay.document(collection, &id)? else { continue };
-            meter.spend(LOOKUP_UNITS + other.body.len() / READ_BYTES_PER_UNIT)?;
+            meter.spend(LOOKUP_UNITS + other.body.measure_memory() / READ_BYTES_PER_UNIT)?;
             if id != except && has_json_null_key(index, &parse_members(&other, &index.members)?) {
                 return Ok(Some(id));
             }
@@ -305,7 +305,7 @@ impl OverlayHost<'_, '_> {
         let Some(current_row) = self.writer.overlay.document(collection, id)? else {
             return Ok(());
         };
-        meter.spend(current_row.body.len() / READ_BYTES_PER_UNIT)?;
+        meter.spend(current_row.body.measure_memory() / READ_BYTES_PER_UNIT)?;
         if change.old.is_none()
             && let Some(value) = read_unique_value(index, &current_row)
             && self.is_inserted_key_free((collection, index), &value, id, meter)?

@@ -41,7 +41,7 @@ fn find_table(leader: &TestLeader) -> u32 {
     leader.node.view().collection("c").unwrap().id
 }
 
-fn expire_history(leader: &mut TestLeader) {
+pub(super) fn expire_history(leader: &mut TestLeader) {
     let watermarks = leader.node.view().watermarks_due(2 * crate::testing::START_MS).unwrap();
     leader.submit(&command(Op::AdvanceWatermarks(proto::AdvanceWatermarks { watermarks })));
     while leader.node.engine().collect_batch().unwrap() {}
@@ -181,7 +181,8 @@ fn dropping_an_index_or_the_table_covers_all_generations() {
     for _ in 0..3 {
         assert_eq!(clients.truncate(b'a', "loose"), "ok");
         clients.play("a commit");
-        let documents: Vec<_> = (0..1_000).map(|n| serde_json::json!({"n": n})).collect();
+        let documents: Vec<_> =
+            (0..1_000).map(|n| serde_json::json!({"id": n.to_string(), "n": n})).collect();
         let documents = serde_json::to_string(&documents).unwrap();
         assert!(clients.leader.submit(&crate::testing::insert("loose", &documents)).changed);
     }

@@ -179,7 +179,7 @@ impl ColumnDecoder {
         body: BodyView<'_>,
         meter: &mut SqlMeter,
     ) -> SqlResult<StoredRow> {
-        let bytes = body.len() * self.columns.len() / table.columns.len().max(1);
+        let bytes = body.measure_inline() * self.columns.len() / table.columns.len().max(1);
         let units_min = 1 + self.columns.len() + bytes / DECODED_BYTES_PER_UNIT;
         let row = meter.convert(units_min, |charge| {
             SqlResult::Ok(self.read_members(table, id, body, charge))

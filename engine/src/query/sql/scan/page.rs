@@ -31,7 +31,7 @@ use crate::document::matcher::FilterMatcher;
 use crate::storage::error::Error;
 use crate::storage::state::body::{BodyView, RecordBody};
 use crate::storage::state::keys;
-use crate::storage::state::record::{IndexEntry, RecordView};
+use crate::storage::state::record::{DocumentRecord, IndexEntry, RecordView};
 
 /// The maximum number of documents that one page examines. A query can be interrupted between
 /// pages.
@@ -81,6 +81,8 @@ pub(super) struct PageReader<'a> {
     /// The number of rows that met the conditions, but that `key_filters` excluded.
     pub(super) excluded: usize,
     pub(super) row_bytes: usize,
+    /// The size of the large values that were read, also for rows that do not match.
+    loaded_bytes: usize,
     /// Receives every row of a scan by ID.
     pub(super) fill: Option<Box<CacheFill>>,
 }
@@ -108,6 +110,7 @@ impl<'a> PageReader<'a> {
             key_filters: &[],
             excluded: 0,
             row_bytes: 0,
+            loaded_bytes: 0,
             fill: None,
         }
     }
@@ -115,7 +118,7 @@ impl<'a> PageReader<'a> {
     pub(super) fn is_full(&self) -> bool {
         self.rows.len() >= self.rows_wanted
             || self.examined >= PAGE_EXAMINED_MAX
-            || self.row_bytes >= PAGE_BYTES_MAX
+            || self.row_bytes.max(self.loaded_bytes) >= PAGE_BYTES_MAX
     }
 
     /// Reads the documents at the end of `ids`. Returns whether none are left.
@@ -230,7 +233,13 @@ impl<'a> PageReader<'a> {
     ) -> Result<(), ScanError> {
         self.examined += 1;
         let record = RecordView::parse(stored).map_err(Error::from)?;
-        let body = record.body(id.as_bytes()).map_err(Error::from)?;
+        let opened;
+        let body = if record.has_large_values() {
+            opened = self.open_large_row(id, stored)?;
+            opened.view()
+        } else {
+            record.body(id.as_bytes()).map_err(Error::from)?
+        };
         // Apply the column changes made since the document was written.
         let upgraded = upgrade_body(changes, record.revision, body)?;
         let body = upgraded.as_ref().map_or(body, RecordBody::view);
@@ -240,6 +249,13 @@ impl<'a> PageReader<'a> {
             self.fill = None;
         }
         self.visit_document(id, body, false)
+    }
+
+    #[cold]
+    fn open_large_row(&self, id: &str, stored: &[u8]) -> Result<RecordBody, Error> {
+        let ScannedTable { source, collection, .. } = self.scanned;
+        let (_, snapshot) = source.applied();
+        Ok(DocumentRecord::decode(&*snapshot, collection.id, id.as_bytes(), stored.to_vec())?.body)
     }
 
     fn push_key(&mut self, id: &[u8]) {
@@ -285,13 +301,34 @@ impl<'a> PageReader<'a> {
         Ok(())
     }
 
+    /// Visits a document. A large value is charged only if it was needed.
+    #[inline]
     fn visit_document(
         &mut self,
         id: &str,
         body: BodyView<'_>,
         uses_full_filter: bool,
     ) -> Result<(), ScanError> {
-        self.meter.count_read(body.len())?;
+        self.select_rows(id, body, uses_full_filter)?;
+        if let BodyView::Packed(packed) = body
+            && packed.row.has_large_values()
+        {
+            let loaded_bytes = packed.row.count_loaded_bytes();
+            self.meter.charge_read(loaded_bytes)?;
+            self.loaded_bytes += loaded_bytes;
+        }
+        Ok(())
+    }
+
+    /// Adds the rows of a document to the page, if it meets the conditions.
+    fn select_rows(
+        &mut self,
+        id: &str,
+        body: BodyView<'_>,
+        uses_full_filter: bool,
+    ) -> Result<(), ScanError> {
+        let inline_bytes = body.measure_inline();
+        self.meter.count_read(inline_bytes)?;
         let filter = if uses_full_filter { self.filter } else { self.residual };
         let table = self.scanned.table;
         let mut is_match = None;
@@ -302,7 +339,7 @@ impl<'a> PageReader<'a> {
             }
         }
         if let Some(is_match) = is_match {
-            self.meter.spend(body.len() / TESTED_BYTES_PER_UNIT)?;
+            self.meter.spend(inline_bytes / TESTED_BYTES_PER_UNIT)?;
             if !is_match {
                 return Ok(());
             }

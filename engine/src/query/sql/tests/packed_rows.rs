@@ -155,7 +155,9 @@ fn write_row(table: &MappedTable, values: &[SqlValue], old: Option<&RecordBody>)
     assert_reads_as(table, &converted, &render(&document));
 
     let mut rounded = values.to_vec();
-    let Some(row) = table.pack_row(ID, &mut rounded, old, ByteaForm::Bytes, &limits).unwrap()
+    let Some(row) = table
+        .pack_row(ID, &mut rounded, old, ByteaForm::Bytes, limits.document_bytes_max, &limits)
+        .unwrap()
     else {
         assert!(fields.has_verbatim(), "{fields} must be packed directly");
         return converted;
@@ -167,7 +169,14 @@ fn write_row(table: &MappedTable, values: &[SqlValue], old: Option<&RecordBody>)
     // The format of the old version makes no difference, and neither does the form of `bytea`.
     let old = old.map(|old| RecordBody::from(use_plain_id(old)));
     for bytea_form in [ByteaForm::Hexadecimal, ByteaForm::Bytes] {
-        let row = table.pack_row(ID, &mut values.to_vec(), old.as_ref(), bytea_form, &limits);
+        let row = table.pack_row(
+            ID,
+            &mut values.to_vec(),
+            old.as_ref(),
+            bytea_form,
+            limits.document_bytes_max,
+            &limits,
+        );
         let body = RecordBody::packed(ID, STAMP, row.unwrap().unwrap());
         assert_reads_as(table, &body, &render(&document));
     }
@@ -244,7 +253,14 @@ fn pack_row_declines_unknown_fields_and_rows_over_limits() {
         (None, Limits { json_depth_max: 2, ..Limits::default() }),
         (None, Limits { document_bytes_max: 100, ..Limits::default() }),
     ] {
-        let row = mapped.pack_row(ID, &mut values, old, ByteaForm::Bytes, &limits);
+        let row = mapped.pack_row(
+            ID,
+            &mut values,
+            old,
+            ByteaForm::Bytes,
+            limits.document_bytes_max,
+            &limits,
+        );
         assert_eq!(row.unwrap(), None);
     }
 }
@@ -271,7 +287,7 @@ fn column_changes_have_the_same_effect_on_both_formats() {
         assert_reads_as(&mapped, &found, &json);
         assert_eq!(matches!(found, RecordBody::Packed(_)), count < steps.len());
 
-        let dropped = DroppedValues { changes, pins: &[], up_to_revision: u64::MAX };
+        let dropped = DroppedValues { changes, pins: &[], up_to_revision: u64::MAX, watermark: 0 };
         let [found, json] =
             bodies.map(|body| dropped.remove_from(STAMP.revision, body).unwrap().unwrap());
         assert_reads_as(&mapped, &found, &json);
@@ -289,12 +305,12 @@ fn a_row_keeps_its_final_stamp_in_the_log_and_the_state() {
         body::set_stamp(&mut record, stamp).unwrap();
         assert_eq!(record.body.to_json(), expected);
 
-        let put = record.to_put(2, ID.into(), 0, Vec::new());
+        let put = record.to_put(2, ID.into(), None, Vec::new());
         assert!(put.body.is_empty());
         let applied = RecordView::from_put(&put, stamp.revision);
         assert_eq!(applied.measure_json().unwrap(), expected.len());
         assert_eq!(applied.encode(), record.encode());
-        assert_eq!(DocumentRecord::decode(ID.as_bytes(), applied.encode()).unwrap(), record);
+        assert_eq!(DocumentRecord::decode_inline(ID.as_bytes(), applied.encode()).unwrap(), record);
     }
 }
 

@@ -18,6 +18,7 @@ use crate::query::view::scan::entries::RangeSample;
 use crate::query::view::scan::lookahead::LookaheadScan;
 use crate::query::view::{StateView, StoredDocument};
 use crate::storage::error::Error;
+use crate::storage::kv::KvSnapshot;
 use crate::storage::state::body::{BodyView, RecordBody};
 use crate::storage::state::record::{DocumentRecord, HistoryRecord, RecordView};
 use crate::storage::state::returned_body::ReturnedBody;
@@ -66,16 +67,30 @@ impl StateView {
         ids: &[impl AsRef<str>],
         revision: u64,
     ) -> Result<Vec<StoredDocument<Body>>, QueryError> {
+        Ok(self.get_many_within(collection, ids, revision, usize::MAX)?.unwrap_or_default())
+    }
+
+    /// Like [`Self::get_many_at`], but returns `None` if the documents exceed `bytes_max`. Their
+    /// large values are not loaded then.
+    ///
+    /// # Errors
+    /// As [`StateView::get_at`].
+    pub fn get_many_within<Body: ReturnedBody>(
+        &self,
+        collection: &Collection,
+        ids: &[impl AsRef<str>],
+        revision: u64,
+        bytes_max: usize,
+    ) -> Result<Option<Vec<StoredDocument<Body>>>, QueryError> {
         let revision = self.readable_revision(collection, revision)?;
         let (number, mut keys) =
             (collection.id.to_be_bytes(), PackedKeys::with_capacity(ids.len()));
         ids.iter().for_each(|id| keys.push(keys::doc_parts(&number, id.as_ref().as_bytes())));
-        Ok(self
-            .read_documents_at(collection.id, &keys, revision)?
-            .into_iter()
-            .flatten()
-            .map(StoredDocument::from)
-            .collect())
+        let found = self.read_documents_at(collection.id, &keys, revision)?;
+        if found.iter().flatten().map(|it| it.body.len()).sum::<usize>() > bytes_max {
+            return Ok(None);
+        }
+        Ok(Some(found.into_iter().flatten().map(StoredDocument::from).collect()))
     }
 
     /// The document as it was at `revision`, which is known to be readable.
@@ -130,7 +145,8 @@ impl StateView {
             return Ok(None);
         }
         let former = self.read_former_at(collection, id, revision)?;
-        let former = former.map(|bytes| DocumentRecord::decode(id, bytes));
+        let former =
+            former.map(|bytes| DocumentRecord::decode(&*self.snapshot, collection, id, bytes));
         Ok(self.catalog.upgrade_record(collection, former.transpose()?)?)
     }
 
@@ -162,7 +178,7 @@ impl StateView {
         id: &[u8],
         value: Vec<u8>,
     ) -> Result<DocumentRecord, QueryError> {
-        let mut record = HistoryRecord::decode(id, value)?.document;
+        let mut record = HistoryRecord::decode(&*self.snapshot, collection, id, value)?.document;
         upgrade_record(self.catalog.column_changes(collection), &mut record)?;
         Ok(record)
     }
@@ -225,13 +241,15 @@ impl StateView {
         let former = past.then(|| FormerVersions::new(self, collection, (from, to), reverse));
         let changes = self.catalog.column_changes(collection);
         DocumentsAt {
+            snapshot: &*self.snapshot,
+            collection,
             revision,
             reverse,
             latest,
             former,
             from_former: false,
             changes,
-            upgraded: None,
+            owned: None,
             rendered: OnceCell::new(),
         }
     }
@@ -262,6 +280,8 @@ pub(in crate::query::view) type ViewedDocument<'a> = BorrowedDocument<'a, BodyVi
 
 /// A scan merged from the latest versions and the history.
 pub(in crate::query::view) struct DocumentsAt<'a> {
+    snapshot: &'a dyn KvSnapshot,
+    collection: u32,
     revision: u64,
     reverse: bool,
     latest: LookaheadScan<'a>,
@@ -270,8 +290,8 @@ pub(in crate::query::view) struct DocumentsAt<'a> {
     from_former: bool,
     /// Changes to the table's columns, which are applied to older documents as they are read.
     changes: &'a [ColumnChange],
-    /// The body of the current document, if `changes` alter it.
-    upgraded: Option<RecordBody>,
+    /// The body of the current document, if it has large values or `changes` alter it.
+    owned: Option<RecordBody>,
     /// The JSON of the current document, if it is a packed row.
     rendered: OnceCell<Vec<u8>>,
 }
@@ -303,12 +323,21 @@ impl<'a> DocumentsAt<'a> {
     /// Advances to the next document; false at the end.
     pub(in crate::query::view) fn advance(&mut self) -> Result<bool, QueryError> {
         self.rendered.take();
-        let is_found = self.advance_stored()?;
-        if is_found && !self.changes.is_empty() {
-            let stored = self.borrow_stored()?;
-            self.upgraded = upgrade_body(self.changes, stored.revision, stored.body)?;
+        self.owned = None;
+        if !self.advance_stored()? {
+            return Ok(false);
         }
-        Ok(is_found)
+        let (id, stored) = self.find_stored();
+        let record = RecordView::parse(stored)?;
+        if record.has_large_values() {
+            let mut row =
+                DocumentRecord::decode(self.snapshot, self.collection, id, stored.to_vec())?;
+            upgrade_record(self.changes, &mut row)?;
+            self.owned = Some(row.body);
+        } else if !self.changes.is_empty() {
+            self.owned = upgrade_body(self.changes, record.revision, record.body(id)?)?;
+        }
+        Ok(true)
     }
 
     /// Merges both scans up to the next ID that had a version at the revision.
@@ -357,20 +386,22 @@ impl<'a> DocumentsAt<'a> {
     /// Like [`Self::borrow_current`], without rendering a packed row.
     #[inline]
     pub(in crate::query::view) fn view_current(&self) -> Result<ViewedDocument<'_>, QueryError> {
-        match &self.upgraded {
-            Some(body) => Ok(BorrowedDocument { body: body.view(), ..self.borrow_stored()? }),
-            None => self.borrow_stored(),
-        }
+        let (id, stored) = self.find_stored();
+        let record = RecordView::parse(stored)?;
+        let body = match &self.owned {
+            Some(body) => body.view(),
+            None => record.body(id)?,
+        };
+        Ok(BorrowedDocument { id, revision: record.revision, body })
     }
 
+    /// The ID and the stored record of the current document.
     #[inline]
-    fn borrow_stored(&self) -> Result<ViewedDocument<'_>, QueryError> {
-        let (id, stored) = match &self.former {
+    fn find_stored(&self) -> (&[u8], &[u8]) {
+        match &self.former {
             Some(former) if self.from_former => (former.id.as_slice(), former.version.as_slice()),
             _ => (keys::doc_id(self.latest.key()), self.latest.value()),
-        };
-        let record = RecordView::parse(stored)?;
-        Ok(BorrowedDocument { id, revision: record.revision, body: record.body(id)? })
+        }
     }
 
     /// Like [`Self::next`], without rendering a packed row.

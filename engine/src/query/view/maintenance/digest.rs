@@ -11,7 +11,7 @@ use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
 use crate::storage::kv::Cf;
-use crate::storage::state::record::{HistoryRecord, IndexEntry};
+use crate::storage::state::record::{HistoryRecord, IndexEntry, RecordView};
 use crate::storage::state::{self, CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys};
 
 /// A digest and the log position that it describes.
@@ -152,13 +152,14 @@ impl StateView {
                         _ => true,
                     })
                 };
-                self.digest_range(
-                    hasher,
-                    cf,
-                    &keys::collection_prefix(id),
-                    &keys::collection_end(id),
-                    kept,
-                )?;
+                // Large values are hashed with their rows, because their keys do not say whether
+                // they have expired.
+                let end = if cf == INDEX_HISTORY {
+                    keys::all_values(id).0
+                } else {
+                    keys::collection_end(id)
+                };
+                self.digest_range(hasher, cf, &keys::collection_prefix(id), &end, kept)?;
             }
         }
         Ok(())
@@ -176,6 +177,25 @@ impl StateView {
         while let Some((key, value)) = scan.next()? {
             if kept(key, value)? {
                 hasher.hash_pair(cf, key, value);
+                if cf == DOC {
+                    self.digest_large_values(hasher, keys::doc_collection(key), value)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn digest_large_values(
+        &self,
+        hasher: &mut DigestHasher<'_>,
+        collection: u32,
+        record: &[u8],
+    ) -> Result<(), Error> {
+        for reference in RecordView::parse(record)?.list_references()? {
+            let files = self.snapshot.share_files(collection)?;
+            for key in reference.list_keys(collection) {
+                let chunk = files.get(INDEX_HISTORY, &key)?.unwrap_or_default();
+                hasher.hash_pair(INDEX_HISTORY, &key, &chunk);
             }
         }
         Ok(())

@@ -76,9 +76,8 @@ impl StateView {
             if !seen.insert(id.clone()) {
                 continue;
             }
-            let Some(stored) = self.get(collection, &id)? else { continue };
-            let document =
-                crate::document::json::parse(&stored.body, &crate::document::json::STORED);
+            let Some(stored) = self.read_settled_record(collection, &id)? else { continue };
+            let document = crate::document::body::read_view(stored.body.view(), &index.members);
             let document = document.map_err(|e| Error::malformed("a document", e))?;
             if index.expires_ms(&document).is_some_and(|end_ms| end_ms <= now_ms) {
                 expired.command.documents.push(SeenDocument { id, revision: stored.revision });

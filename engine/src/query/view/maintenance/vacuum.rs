@@ -15,7 +15,7 @@ use crate::catalog::vacuum::{VACUUM, VACUUM_ID, VacuumRecord, VacuumScope};
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
-use crate::storage::state::record::RecordView;
+use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{DOC, keys};
 
 /// The rows that one batch examines, and their approximate size.
@@ -143,8 +143,9 @@ impl StateView {
         }
 
         // Pins are the revisions of the collection's snapshots, which still need their columns.
-        let dropped =
-            DroppedValues { changes, pins: self.pins()?.of(collection_id), up_to_revision };
+        let pins = self.pins()?.of(collection_id);
+        let watermark = self.watermark(collection_id)?;
+        let dropped = DroppedValues { changes, pins, up_to_revision, watermark };
         let (first_id, _) = keys::ids_after(after);
         let from = keys::doc(collection_id, &first_id);
         let to = keys::collection_end(collection_id);
@@ -158,10 +159,10 @@ impl StateView {
             let Some((key, value)) = scan.next()? else { break };
             let id = String::from_utf8(keys::doc_id(key).to_vec());
             let id = id.map_err(|error| Error::malformed("an id", error))?;
-            let record = RecordView::parse(value)?;
+            let record = DocumentRecord::decode_pair(&*self.snapshot, key, value.to_vec())?;
             // The cleaned copy exists only if the row has dropped values. It is discarded here,
             // because the leader computes it again when it runs the batch.
-            let cleaned_copy = dropped.remove_from(record.revision, record.body(id.as_bytes())?)?;
+            let cleaned_copy = dropped.remove_from(record.revision, record.body.view())?;
             if cleaned_copy.is_some() {
                 batch.ids.push(id.clone());
             }

@@ -230,6 +230,12 @@ impl<'a> DocumentFetch<'a> {
 
     /// Advances to the next existing document of the batch. Returns false at its end.
     fn advance(&mut self) -> Result<bool, QueryError> {
+        // Free the large values that were loaded for the previous document.
+        if let Some(Some(previous)) = self.documents[..self.consumed].last_mut()
+            && previous.body.has_large_values()
+        {
+            previous.body = previous.body.clone();
+        }
         while let Some(document) = self.documents.get(self.consumed) {
             self.consumed += 1;
             if document.is_some() {

@@ -15,7 +15,7 @@ fn as_in_the_snapshot(view: &StateView) {
         let ids: Vec<&str> = IDS.iter().copied().chain(["zz"]).collect();
         let stored = |id: &&str| {
             let bytes = view.snapshot.get(DOC, &keys::doc(collection.id, id.as_bytes())).unwrap();
-            bytes.map(|bytes| DocumentRecord::decode(id.as_bytes(), bytes).unwrap())
+            bytes.map(|bytes| DocumentRecord::decode_inline(id.as_bytes(), bytes).unwrap())
         };
         let stored: Vec<Option<DocumentRecord>> = ids.iter().map(stored).collect();
         for (id, stored) in ids.iter().zip(&stored) {

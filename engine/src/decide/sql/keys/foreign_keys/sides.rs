@@ -153,7 +153,7 @@ impl KeySide {
         meter: &mut SqlMeter,
     ) -> Result<BTreeSet<KeyValue>, HostError> {
         let Some(DocumentVersion { id, record }) = version else { return Ok(BTreeSet::new()) };
-        let units = 1 + record.body.len() / READ_BYTES_PER_UNIT;
+        let units = 1 + record.body.measure_memory() / READ_BYTES_PER_UNIT;
         match self {
             Self::DocumentId { .. } => Ok(BTreeSet::from([KeyValue::Id(id.clone())])),
             Self::Reference { index, .. } => {

@@ -255,7 +255,7 @@ fn list_unused_ranges(
             used.extend(ranges);
         }
         if cf == INDEX_HISTORY {
-            used.push(keys::all_values(id));
+            used.extend(generations.list_lifetimes(id).map(|it| keys::value_range(id, it)));
         }
     }
     used.sort();

@@ -1,5 +1,7 @@
 //! Divides the size of the state's files by what they hold.
 
+use std::collections::BTreeMap;
+
 use super::Engine;
 use super::dropped_collections::list_unpurged;
 use super::reclaim::measure_flushed;
@@ -41,26 +43,38 @@ impl Engine {
         let mut dropped = list_unpurged(snapshot)?;
         // For each collection, the bytes of history that only snapshots need, and all of them.
         let mut pinned = Vec::new();
+        // The large values of each table's current rows. They share their key range with earlier
+        // ones, so this assumes that they have the same proportion as the rows.
+        let mut current_values = BTreeMap::new();
+        let generations = view.generations();
+        let files = &**generations.files();
         for collection in catalog.iter() {
             let id = collection.id;
             let kept: u64 = pins.of(id).iter().map(|pin| current.retained.bytes(id, *pin)).sum();
             if collection.dropped().is_some() {
                 dropped.push(id);
-            } else if kept > 0 {
+                continue;
+            }
+            if kept > 0 {
                 pinned.push((id, kept, kept + view.stats(collection)?.history_bytes));
+            }
+            let (from, to) = keys::all_values(id);
+            let value_bytes = measure_flushed(files, INDEX_HISTORY, &from, &to)?;
+            if value_bytes > 0 {
+                let stats = view.stats(collection)?;
+                let all = stats.bytes + stats.history_bytes + kept;
+                current_values.insert(id, take_share(value_bytes, stats.bytes, all));
             }
         }
 
         // The retired generations, and whether only snapshots need each.
         let mut retired = Vec::new();
-        let generations = view.generations();
         for id in generations.list_retiring().filter(|id| !dropped.contains(id)) {
             let watermark = state::watermark(snapshot, id)?;
             let all = generations.list_retired(id).iter();
             retired.extend(all.map(|it| (it.id.range(), it.lifetime().end <= watermark)));
         }
 
-        let files = &**generations.files();
         let mut space = StateSpace::default();
         for (cf, family) in (0..).map(Cf).zip(current.store.list_files()) {
             let measure = |id: u32| {
@@ -89,17 +103,18 @@ impl Engine {
                 }
             }
             if cf == INDEX_HISTORY {
-                for collection in view.collections().iter().filter(|it| it.is_sql_table()) {
-                    let (from, to) = keys::all_values(collection.id);
-                    space.rows += take(measure_flushed(files, cf, &from, &to)?);
-                }
+                space.rows += take(current_values.values().sum());
             }
             match cf {
                 DOC => space.rows += take(u64::MAX),
                 INDEX => space.indexes += take(u64::MAX),
                 _ => {
                     for (id, kept, all) in &pinned {
-                        space.snapshots += take(take_share(measure(*id)?, *kept, *all));
+                        let mut bytes = measure(*id)?;
+                        if cf == INDEX_HISTORY {
+                            bytes = bytes.saturating_sub(*current_values.get(id).unwrap_or(&0));
+                        }
+                        space.snapshots += take(take_share(bytes, *kept, *all));
                     }
                     space.history += take(u64::MAX);
                 }

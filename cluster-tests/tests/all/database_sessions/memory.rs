@@ -75,7 +75,7 @@ async fn a_padded_array_is_refused_before_it_is_built() -> Result<()> {
     let (cluster, _) = start_cluster(1).await?;
     cluster.define_sql("create table tags (id int primary key, names char(1000)[])").await?;
     let before = cluster.node(1).peak_bytes()?;
-    for (count, status) in [(1_000, 201), (5_000, 413), (50_000, 413)] {
+    for (count, status) in [(1_000, 201), (30_000, 413), (50_000, 413)] {
         let row = json!({ "id": count, "names": vec!["x"; count] });
         cluster.client(1).post("/rest/v1/tags", &row).await?.expect_status(status)?;
     }

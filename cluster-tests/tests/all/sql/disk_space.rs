@@ -54,14 +54,25 @@ async fn wait_for_report(cluster: &Cluster, part: &str) -> Result<Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_node_holds_to_the_formula_for_disk_space() -> Result<()> {
+    check_formula(8).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_formula_for_disk_space_covers_large_values() -> Result<()> {
+    check_formula(16).await
+}
+
+/// Loads, updates and drops a table whose rows have a value of `value_kib`.
+async fn check_formula(value_kib: u64) -> Result<()> {
     let limits = ["--limit=history_seconds=1", "--limit=snapshot_log_bytes=8388608"];
     let args = limits.map(str::to_owned).to_vec();
     let cluster = Cluster::start(1, Options { args, ..Options::unproxied() }).await?;
     let client = cluster.client(1);
-    let body = ["encode(gen_random_bytes(1024), 'hex')"; 8].join(" || ");
-    cluster.define_sql("create table archive (id int primary key, body text)").await?;
+    let body = vec!["gen_random_bytes(1024)"; value_kib as usize].join(" || ");
+    let row_count = TABLE_BYTES / (value_kib << 10);
+    cluster.define_sql("create table archive (id int primary key, body bytea)").await?;
     for round in 0..4 {
-        for first in (0..2_000).step_by(100) {
+        for first in (0..row_count).step_by(100) {
             let last = first + 99;
             let statement = if round == 0 {
                 format!("insert into archive select generate_series({first}, {last}), {body}")

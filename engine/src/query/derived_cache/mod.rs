@@ -249,9 +249,9 @@ impl DerivedCache {
         Ok(())
     }
 
-    /// Frees the segments of a collection that a batch truncates, or whose hidden writes it reverts.
-    /// A tail cannot express that. Must be called after [`Self::record`] and before the batch is
-    /// written.
+    /// Frees the segments of a collection that a batch truncates, or whose hidden writes it
+    /// reverts. A tail cannot express that. Must be called after [`Self::record`] and before the
+    /// batch is written.
     pub(crate) fn evict_collection(&self, collection: u32) {
         let mut table = self.table.lock();
         table.note_row_write(collection);

@@ -56,8 +56,8 @@ pub(crate) struct DocumentCache {
     /// The write stamps: the last revision that wrote any document in each hash bucket. The length
     /// is a power of two.
     written: Box<[AtomicU64]>,
-    /// The revision at which each group of collections was last evicted. It is part of their hashes,
-    /// so changing it makes their entries unreachable.
+    /// The revision at which each group of collections was last evicted. It is part of their
+    /// hashes, so changing it makes their entries unreachable.
     evicted: Box<[AtomicU64]>,
     /// The number of misses. Hits are not counted, because all readers would contend for the
     /// counter.

@@ -1,5 +1,6 @@
 //! A snapshot that is read by ordinary keys, whichever generation stores them.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::history::{get_retired_version, scan_history};
@@ -41,6 +42,13 @@ impl GenerationSnapshot {
             Some(table) => table.list_ids().collect(),
             None => vec![StorageId::first(collection)],
         }
+    }
+
+    /// The revisions at which each generation of `collection` is current, in ascending order.
+    pub(crate) fn list_lifetimes(&self, collection: u32) -> impl Iterator<Item = Range<u64>> {
+        let current = self.tables.get(&collection).map_or(0, |table| table.current.first_revision);
+        let retired = self.list_retired(collection).iter().map(|it| it.lifetime());
+        retired.chain(std::iter::once(current..u64::MAX))
     }
 
     /// The collections that have retired generations.

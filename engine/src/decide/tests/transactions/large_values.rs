@@ -77,7 +77,7 @@ fn an_update_logs_only_the_values_that_it_changes() {
          http update files set n = n + 1, body = repeat('a', {bytes})"
     ));
     clients.is_lagging = false;
-    clients.leader.apply();
+    clients.apply();
     clients.play(&format!(
         "a update files set body = 'short'
          a update files set n = n + 1, body = repeat('a', {bytes})

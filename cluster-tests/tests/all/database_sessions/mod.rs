@@ -7,6 +7,7 @@ mod hidden_writes;
 mod initial_grants;
 mod large_copies;
 mod large_queries;
+mod large_values;
 mod leader_changes;
 mod legacy_claims;
 mod memory;

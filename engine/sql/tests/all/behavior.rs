@@ -68,6 +68,22 @@ fn triggers_stamp_fill_and_guard_rows() {
 }
 
 #[test]
+fn a_webhook_names_the_columns_that_it_omits() {
+    let db = &mut set_up(
+        "create table notes (id int primary key, title text, body text);
+         create trigger hook after insert on notes for each row
+           execute function supabase_functions.http_request('https://example.com', 'POST');",
+    );
+    let script =
+        "insert into notes values (1, 'a', repeat('x', 300000)); select count(*) from notes";
+    check(db, script, "(1)");
+    let body = &db.host.requests[0].body;
+    assert_eq!(body.get("omitted_columns").unwrap().to_string(), r#"["body"]"#);
+    let record = body.get("record").unwrap();
+    assert!(record.get("title").is_some() && record.get("body").is_none());
+}
+
+#[test]
 fn an_insert_fires_definer_triggers_atomically() {
     let db = &mut set_up(
         "create table auth.users (id uuid primary key, email text, raw_user_meta_data jsonb);

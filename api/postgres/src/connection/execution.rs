@@ -22,7 +22,7 @@ use super::stream::{NextPiece, RowStream};
 use super::{ClientConnection, ExchangePhase, build_cancellation_error};
 use crate::wire::errors::{ConnectionError, ConnectionResult};
 use crate::wire::rows::{FormatList, ResultColumns, RowEncoder};
-use crate::wire::spool::ResultSpool;
+use crate::wire::spool::{COPIED_BYTES_MAX, ResultSpool};
 use crate::wire::transport::ClientTransport;
 
 /// The statements of a query string up to this size are not charged to the memory quota, so that a
@@ -290,7 +290,13 @@ impl ClientConnection<'_> {
     /// Sends a spooled result. A cancel request stops it, unless the statement has committed.
     pub(super) async fn send_rows(&mut self, spool: &mut ResultSpool) -> ConnectionResult<()> {
         while let Some(message) = spool.read_message().await? {
-            self.transport.send_encoded(message);
+            let length = message.len();
+            if length <= COPIED_BYTES_MAX {
+                self.transport.send_encoded(message);
+            } else {
+                self.flush().await?;
+                self.transport.send_owned(spool.take_message(length));
+            }
             if self.transport.is_full() {
                 self.flush().await?;
                 if self.cancel.is_cancelled() && self.phase != ExchangePhase::Committed {

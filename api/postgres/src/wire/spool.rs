@@ -10,12 +10,15 @@ use aerodb_raft::{SpoolDirectory, TemporaryFile};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::value::wire::ByteReader;
 use aerodb_sql::{SqlError, SqlResult};
+use bytes::{Buf, Bytes, BytesMut};
 
 use super::messages::{HEADER_BYTES, LENGTH_BYTES};
 use crate::limits::{CONNECTION_SPOOL_BYTES_MAX, SPOOL_MEMORY_BYTES_MAX};
 
 /// The least that is read from the file at a time.
 const READ_BYTES: usize = 256 << 10;
+/// A larger message is not copied when it is sent; see [`ResultSpool::take_message`].
+pub(crate) const COPIED_BYTES_MAX: usize = SPOOL_MEMORY_BYTES_MAX;
 
 /// The memory and disk space of one connection.
 pub(crate) struct ConnectionStorage {
@@ -130,8 +133,8 @@ impl ResultSpool {
         }
         self.spill()?;
         self.buffer = Vec::new();
-        // A message is copied once more when it is sent.
-        self.memory.grow(READ_BYTES + 2 * self.largest_message_bytes)
+        let copied_bytes = self.largest_message_bytes.min(COPIED_BYTES_MAX);
+        self.memory.grow(READ_BYTES + self.largest_message_bytes + copied_bytes)
     }
 
     /// The next message, with its header.
@@ -145,6 +148,14 @@ impl ResultSpool {
         let message = ByteReader(&self.buffer[self.consumed..]).read_bytes(length)?;
         self.consumed += length;
         Ok(Some(message))
+    }
+
+    /// Returns the message of `length` that was just read, together with its memory.
+    pub(crate) fn take_message(&mut self, length: usize) -> BytesMut {
+        let rest = self.buffer.split_off(self.consumed);
+        let mut message = BytesMut::from(Bytes::from(std::mem::replace(&mut self.buffer, rest)));
+        message.advance(std::mem::take(&mut self.consumed) - length);
+        message
     }
 
     /// Reads from the file until the buffer has at least `length` unread bytes.

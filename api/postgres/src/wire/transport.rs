@@ -237,6 +237,11 @@ impl ClientTransport {
         self.output.extend_from_slice(bytes);
     }
 
+    /// Like [`Self::send_encoded`], but copies nothing if the output is empty.
+    pub(crate) fn send_owned(&mut self, bytes: BytesMut) {
+        self.output.unsplit(bytes);
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         self.output.len() > BUFFER_BYTES
     }

@@ -32,8 +32,8 @@ pub use base::vault_key::VaultKey;
 pub use base::{disk_budget, levels, planted, schedule, work};
 pub use catalog::{API_KEYS_NAME, Catalog, CollectionProperty, CollectionsById};
 pub use catalog::{
-    column_changes, column_fields, credential, delayed_jobs, field_access, file_fields, policy,
-    schema, snapshots, vacuum,
+    column_changes, column_fields, credential, delayed_jobs, field_access, file_fields, partitions,
+    policy, schema, snapshots, vacuum,
 };
 pub use document::body::BodyHeader;
 pub use document::date_time::InCollection;

@@ -147,6 +147,18 @@ impl Collection {
         self.sql_table.as_deref().is_some_and(SqlTableSchema::defines_table)
     }
 
+    /// Whether it is a partitioned table whose rows are in the collections of its partitions.
+    #[inline]
+    pub fn is_partitioned(&self) -> bool {
+        self.sql_table.as_deref().is_some_and(|table| table.partitioning.is_some())
+    }
+
+    /// The name of the collection of which this one is a partition, unless it was dropped.
+    pub fn parent_name(&self) -> Option<&str> {
+        let link = self.sql_table.as_deref()?.partition_of.as_ref()?;
+        self.dropped().is_none().then_some(link.collection.as_str())
+    }
+
     /// Whether it is [`FORMER_TABLE`].
     pub fn holds_former_rows(&self) -> bool {
         self.name == FORMER_TABLE

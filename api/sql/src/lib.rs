@@ -42,7 +42,7 @@ pub use connections::ConnectionDefinitions;
 pub use restore::SqlBackupScripts;
 pub use restore::snapshot_tables::plan_restored_tables;
 pub use restore::table_copies::{create_table_copy, drop_table_copy};
-pub use upgrade::{list_upgrading_tables, start_sql_upgrades, wait_for_definitions};
+pub use upgrade::{list_upgrading_tables, wait_for_definitions};
 pub use vacuum::requests::{StartedVacuum, VacuumProgress};
 
 /// The routes of `/admin/sql` and `/admin/vacuum`.
@@ -55,4 +55,12 @@ pub fn routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(restore::adopt::adopt))
         .routes(routes!(dump::dump))
         .routes(routes!(vacuum::requests::read, vacuum::requests::start))
+}
+
+/// Starts the tasks that upgrade what earlier releases stored. They run until the node shuts down.
+pub fn start_sql_upgrades(state: &aerodb_api_core::state::ApiState) {
+    let shutdown = state.shutdown();
+    tokio::spawn(shutdown.clone().run_until_cancelled_owned(upgrade::watch_catalog(state.clone())));
+    let conversion = scripts::partition_conversion::convert_partitions(state.clone());
+    tokio::spawn(shutdown.clone().run_until_cancelled_owned(conversion));
 }

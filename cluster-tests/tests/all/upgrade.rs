@@ -3,6 +3,7 @@
 
 mod access_rules;
 mod migrations;
+mod partitions;
 mod stored_data;
 mod table_entries;
 

@@ -43,6 +43,7 @@ pub use commands::role_scripts::{adapt_role_script, list_created_roles};
 pub use commands::script::{
     ScriptStatement, StatementKind, classify_script, split_mixed_statement,
 };
+pub use commands::shared_partitions::render_partition_conversion;
 pub use commands::table_copies::creates_temporary_object;
 pub use commands::unapplied::UnappliedStatements;
 pub use derivation::codec::{decode_translation, encode_translation};

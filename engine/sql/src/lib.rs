@@ -44,9 +44,10 @@ pub use catalog::temporary_functions::TemporaryFunctions;
 pub use catalog::temporary_views::TemporaryView;
 pub use catalog::{
     BACKEND_ROLE, ColumnDefinition, ConditionInputs, DOCUMENT_ID_COLUMN, DomainColumn,
-    EXPOSE_CONNECTION_OBJECTS, ExpressionKey, IndexDefinition, MATERIALIZED_SCHEMA, READ_ALL_ROLE,
-    SUPABASE_DEFAULT_GRANTS, ScanFunction, SqlCatalog, SqlFunction, SqlTable, SqlTrigger, SqlView,
-    TableDefinition, TableField, TablePartition, TriggerMode, TriggerState, ViewDefinition,
+    EXPOSE_CONNECTION_OBJECTS, ExpressionKey, IndexDefinition, MATERIALIZED_SCHEMA, PartitionBound,
+    PartitionLink, PartitionMethod, PartitionScheme, PartitionSet, READ_ALL_ROLE,
+    SUPABASE_DEFAULT_GRANTS, ScanFunction, SharedPartition, SqlCatalog, SqlFunction, SqlTable,
+    SqlTrigger, SqlView, TableDefinition, TableField, TriggerMode, TriggerState, ViewDefinition,
 };
 pub use plan::host::{
     AccessCounts, AccessedObject, AdvisoryKey, BlockQuery, CascadeAction, CatalogHost,

@@ -65,6 +65,7 @@ pub(super) struct EffectWriter<'a> {
     pub(super) revealed: (u64, u64),
     /// The inconsistent indexes of each collection whose hidden writes the current command commits.
     pub(super) indexes_to_flag: Vec<(u32, Vec<u32>)>,
+    pub(super) partition_changes: super::partitions::PartitionChanges,
 }
 
 /// A version that has moved to history.
@@ -120,6 +121,7 @@ impl<'a> EffectWriter<'a> {
             truncated: None,
             revealed: (0, 0),
             indexes_to_flag: Vec::new(),
+            partition_changes: Default::default(),
         }
     }
 
@@ -278,6 +280,9 @@ impl<'a> EffectWriter<'a> {
         while let Some((collection, indexes)) = self.indexes_to_flag.pop() {
             self.flag_indexes(collection, &indexes)?;
         }
+        if self.meta.catalog_revision == self.meta.revision {
+            self.finish_partition_changes()?;
+        }
         if effects.session != 0 {
             self.outcomes.record(effects.session, effects.number, outcome);
         }
@@ -299,6 +304,11 @@ impl<'a> EffectWriter<'a> {
             Kind::DropCollection(dropped) => {
                 self.drop_ranges(dropped.collection_id)?;
                 self.drop_generations(dropped.collection_id)?;
+                if let Some(stored) = self.get_meta(&keys::collection(dropped.collection_id))? {
+                    let before = proto::Collection::decode(stored)
+                        .map_err(|e| Error::malformed("a collection", e))?;
+                    self.note_partition_change(&before, None)?;
+                }
                 self.delete_meta(keys::collection(dropped.collection_id));
                 self.batch.put(
                     META,
@@ -603,6 +613,7 @@ impl<'a> EffectWriter<'a> {
             self.batch.delete(META, keys::walk_progress(collection.id, index));
         }
         self.put_meta(key, collection.encode_to_vec());
+        self.note_partition_change(&before, Some(&collection))?;
         if is_conversion_batch(&before, &collection) {
             self.meta.record_key_conversion();
         } else {

@@ -7,6 +7,7 @@ mod generations;
 mod hidden;
 mod indexes;
 mod large_values;
+mod partitions;
 mod parts;
 mod sessions;
 #[cfg(test)]

@@ -13,6 +13,7 @@ use prost::Message;
 
 use crate::catalog::credential::{SESSIONS, USERS};
 use crate::catalog::marks::RevisionMarks;
+use crate::catalog::partitions::PartitionIndex;
 use crate::catalog::policy::CollectionPolicies;
 use crate::catalog::schema::Schema;
 use crate::catalog::schema::versions::SchemaVersions;
@@ -63,6 +64,7 @@ pub struct Catalog {
     defaults: SharedMap<u32, Arc<Value>>,
     /// The references (foreign keys) to each collection, by its ID.
     referrers: SharedMap<u32, Arc<Vec<Referrer>>>,
+    pub(super) partitions: PartitionIndex,
     marks: RevisionMarks,
     /// The added, renamed and dropped columns that must be applied when older rows are read, by the
     /// collection's ID.
@@ -273,7 +275,10 @@ impl Catalog {
             Some(table) => {
                 let has_columns = table.defines_table() || !table.checks.is_empty();
                 let is_referenced = !table.referenced_by.is_empty();
-                if has_columns && (is_referenced || operation != RowOperation::Delete) {
+                // Only the interpreter finds the partition of a row, and its parent's triggers.
+                let is_routed = table.partitioning.is_some() || table.partition_of.is_some();
+                if has_columns && (is_referenced || is_routed || operation != RowOperation::Delete)
+                {
                     return true;
                 }
                 !table.triggers.is_empty()
@@ -580,6 +585,10 @@ impl Catalog {
                 self.defaults.insert(collection.id, Arc::new(defaults));
             }
         }
+        if let Some(former) = self.by_id.get(&collection.id) {
+            self.partitions.remove(former);
+        }
+        self.partitions.add(&collection);
         self.marks.set_restores(&collection);
         let changes = collection.column_changes.iter().filter(|it| column_changes::alters_rows(it));
         let changes: Arc<[ColumnChange]> = changes.cloned().collect();
@@ -603,6 +612,9 @@ impl Catalog {
         {
             self.by_id.remove(&former.collection.id);
             self.sql.note_removal(former.collection.id);
+            if former.collection.id != collection.id {
+                self.partitions.remove(&former.collection);
+            }
         }
         self.sql.note_change(collection.id);
         self.forget_derived(&collection.name);
@@ -614,6 +626,7 @@ impl Catalog {
         if let Some(entry) = self.collections.remove(name) {
             let collection = &entry.collection;
             self.by_id.remove(&collection.id);
+            self.partitions.remove(collection);
             self.remove_referrers(collection.id);
             self.indexes.remove(&collection.id);
             self.schemas.remove(&collection.id);

@@ -12,6 +12,7 @@ pub(crate) mod index_replacements;
 pub(crate) mod key_conversions;
 pub(crate) mod key_encodings;
 pub(crate) mod marks;
+pub mod partitions;
 pub mod policy;
 mod properties;
 pub(crate) mod reference_names;

@@ -29,7 +29,11 @@ impl Catalog {
     /// `revision`. Clients send either the document's own revision or the one in their write's
     /// response, which for a large transaction is that of the commit.
     pub fn matches_expected_revision(&self, collection: u32, expected: u64, revision: u64) -> bool {
-        expected == revision || expected == self.commit_revision(collection, revision)
+        expected == revision
+            || self
+                .list_with_partitions(collection)
+                .into_iter()
+                .any(|it| expected == self.commit_revision(it, revision))
     }
 
     /// Whether the same transaction wrote a version at revision `from` and replaced it at `to`, so

@@ -350,12 +350,14 @@ impl Decider {
             }
             Op::DropCollection(drop) => definitions::catalog::drop(&mut writer, drop)?,
             Op::ChangeSettings(change) => {
+                definitions::partitions::check_settings(writer.overlay, change)?;
                 let snapshot = maintenance::snapshots::before_settings(&mut writer, change)?;
                 let decision =
                     definitions::schema::change_settings(writer.overlay, change, stamp, limits)?;
                 maintenance::snapshots::prepend_effects(&mut writer, snapshot, decision)
             }
             Op::CreateIndex(create) => {
+                definitions::partitions::check_index(overlay, create)?;
                 definitions::indexes::create(overlay, create, stamp, limits)?
             }
             Op::DropIndex(drop) => definitions::indexes::drop(overlay, drop, stamp)?,

@@ -29,8 +29,9 @@ impl RoutedSnapshot {
 
     /// The keys inside `from..to` at which the route changes, in ascending order.
     fn list_boundaries(&self, from: &[u8], to: &[u8]) -> Vec<Vec<u8>> {
-        let ids = self.routes.keys();
-        let all = ids.flat_map(|&id| [keys::collection_prefix(id), keys::collection_end(id)]);
+        let ids = self.routes.range(keys::doc_collection(from)..).map(|(id, _)| *id);
+        let ids = ids.take_while(|id| keys::collection_prefix(*id).as_slice() < to);
+        let all = ids.flat_map(|id| [keys::collection_prefix(id), keys::collection_end(id)]);
         let mut inside: Vec<_> =
             all.filter(|key| from < key.as_slice() && key.as_slice() < to).collect();
         inside.dedup();

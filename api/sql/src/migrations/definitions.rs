@@ -158,7 +158,7 @@ pub(super) fn plan_step(
             change.requires_empty = None;
         }
         if let Some((table, column)) = change.table.as_mut().zip(temporary)
-            && column.collection == change.name
+            && column.belongs_to(&change.name, table)
         {
             add_temporary_column(table, column);
         }

@@ -6,6 +6,7 @@ mod failures;
 mod grouping;
 mod inspection;
 mod parameters;
+pub(crate) mod partition_conversion;
 mod replay;
 mod responses;
 mod transactions;

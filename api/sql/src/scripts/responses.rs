@@ -14,7 +14,7 @@ use crate::base::shapes::SqlTypedName;
 pub(crate) struct SqlScriptResults {
     /// One result for each statement.
     results: Vec<SqlStatementResult>,
-    notices: Vec<SqlScriptNotice>,
+    pub(super) notices: Vec<SqlScriptNotice>,
     /// The revision after the last statement.
     pub(super) revision: u64,
 }
@@ -35,10 +35,10 @@ struct SqlStatementResult {
 
 /// A message from `RAISE NOTICE`, or about a definition.
 #[derive(Serialize, ToSchema)]
-struct SqlScriptNotice {
+pub(super) struct SqlScriptNotice {
     /// Such as `notice` or `warning`.
     level: String,
-    message: String,
+    pub(super) message: String,
 }
 
 /// What a script has produced so far.

@@ -78,14 +78,20 @@ impl DefinitionStep<'_> {
         let mut plan = plan_statements(&catalog, &statements)
             .map_err(|failure| convert_error(&failure.error))?;
         let columns = [self.temporary, self.former_temporary];
-        let needed = columns.iter().flatten().map(|column| column.collection.as_str());
-        add_unchanged_tables(&catalog, &mut plan, needed.collect())?;
+        let mut needed = std::collections::BTreeSet::new();
+        for column in columns.into_iter().flatten() {
+            let holders = catalog.collections.iter().filter(|it| {
+                it.table.as_ref().is_some_and(|table| column.belongs_to(&it.name, table))
+            });
+            needed.extend(holders.map(|it| it.name.clone()));
+        }
+        add_unchanged_tables(&catalog, &mut plan, needed.iter().map(String::as_str).collect())?;
         for change in &mut plan.collections {
             if self.is_rewrite && !change.is_recreated {
                 change.requires_empty = None;
             }
             if let Some((table, column)) = change.table.as_mut().zip(self.temporary)
-                && column.collection == change.name
+                && column.belongs_to(&change.name, table)
             {
                 add_temporary_column(table, column);
             }

@@ -43,7 +43,7 @@ use crate::base::planner_threads::run_planner;
 use crate::catalog::migration_records::check_idle;
 
 /// Stored logs and log filters refer to this name.
-const LOG_TARGET: &str = "aerodb_api::routes::admin::sql::upgrade";
+pub(crate) const LOG_TARGET: &str = "aerodb_api::routes::admin::sql::upgrade";
 
 /// How often the leader looks for outdated records. A restore can bring some back at any time.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -78,12 +78,15 @@ pub async fn wait_for_definitions(state: &ApiState) {
     }
 }
 
-/// Starts the task, which runs until the node shuts down.
-pub fn start_sql_upgrades(state: &ApiState) {
-    tokio::spawn(state.shutdown().clone().run_until_cancelled_owned(watch_catalog(state.clone())));
+/// Whether nothing is left to upgrade, and no unfinished migration is in the way.
+pub(crate) fn is_upgrade_finished(state: &ApiState) -> bool {
+    !state.catalog().awaits_access_conversion()
+        && !is_upgrade_due(state, &mut None)
+        && state.local().is_ok_and(|view| can_upgrade(&view))
 }
 
-async fn watch_catalog(state: ApiState) {
+/// Runs until the node shuts down.
+pub(crate) async fn watch_catalog(state: ApiState) {
     let mut pause = Duration::ZERO;
     // The catalog and the feature level at which nothing was left to upgrade.
     let mut upgraded = None;

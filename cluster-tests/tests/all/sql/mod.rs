@@ -20,6 +20,7 @@ mod migration_files;
 mod native_filters;
 mod oracle;
 mod outbound;
+mod partitions;
 mod persistence;
 mod policy_routes;
 mod policy_trials;

@@ -70,9 +70,11 @@ impl DefinitionReader {
     /// stored again.
     pub(super) fn touch_record(&mut self, object: &ObjectName) {
         let ObjectName::Relation(key) = object else { return };
-        // An owned sequence is stored with its table, and a partition with its parent.
+        // An owned sequence is stored with its table, and a shared partition with its parent.
         let owner = self.model.sequences().get(key).and_then(|sequence| sequence.owner.clone());
-        let parent = owner.map(|(table, _)| table).or_else(|| self.model.find_parent(key));
+        let parent = owner
+            .map(|(table, _)| table)
+            .or_else(|| Some(self.model.find_shared_table(key)?.0.clone()));
         if let Some(table) = self.model.objects.tables_mut().get_mut(parent.as_ref().unwrap_or(key))
         {
             // `origin` is the index of the statement that changed the table, or `None` if none has.

@@ -12,9 +12,9 @@ use aerodb_sql::{FullName, SqlError, SqlResult, SqlValue};
 
 use super::reader::DefinitionReader;
 use crate::derivation::validate::evaluate_constant;
-use crate::model::partitions::BOUNDS_CHECK;
 use crate::model::{
-    ModelIndex, ModelTable, ObjectName, ObjectPart, PartKind, report_missing_relation,
+    AnnotationKind, ModelIndex, ModelTable, ObjectName, ObjectPart, PartKind,
+    report_missing_relation,
 };
 use crate::syntax::cursor::{StatementCursor, exceed};
 use crate::syntax::signatures::read_signature;
@@ -129,7 +129,7 @@ impl DefinitionReader {
             return self.read_commented_column(cursor).map(Some);
         } else if cursor.eat("index") {
             let key = cursor.read_key()?;
-            return Ok(self.identify_index(&key).or_else(|| self.identify_inherited_index(&key)));
+            return Ok(self.identify_index(&key));
         } else if cursor.eat("table") {
             let key = cursor.read_key()?;
             let is_implied = self.model.has_implied_parts(&key);
@@ -218,17 +218,6 @@ impl DefinitionReader {
         Some((ObjectName::Relation(key.clone()), ObjectPart::new(PartKind::Index, name)))
     }
 
-    fn identify_inherited_index(
-        &self,
-        FullName { schema, name }: &FullName,
-    ) -> Option<CommentTarget> {
-        let partitions = self.model.list_all_partitions();
-        let key = partitions
-            .iter()
-            .find(|key| key.schema == *schema && self.model.has_inherited_index(key, name))?;
-        Some((ObjectName::Relation(key.clone()), ObjectPart::new(PartKind::Index, name)))
-    }
-
     /// Whether the target exists, and has a catalog record that can hold its comment.
     fn can_store_comment(&mut self, object: &ObjectName, part: &ObjectPart) -> SqlResult<bool> {
         // The model does not list implied columns and constraints, so any name is accepted. An
@@ -269,16 +258,23 @@ impl DefinitionReader {
     /// The names of the indexes and constraints of `partition` that use a column of its `table`.
     fn list_column_users(
         &self,
-        table: &ModelTable,
-        partition: &FullName,
+        (key, table): (&FullName, &ModelTable),
+        partition: &ModelTable,
         column: &str,
     ) -> Vec<String> {
-        let copies = self.model.list_inherited_indexes(partition);
-        let indexes = copies.iter().filter(|index| is_built_on(index, column)).map(|it| &it.name);
-        let checks = table
-            .checks
+        let object = ObjectName::Relation(key.clone());
+        let includes_column = |index: &ModelIndex| {
+            let part = ObjectPart::new(PartKind::Index, &index.name);
+            let included =
+                self.model.objects.find_annotation(&object, &part, AnnotationKind::IncludedColumns);
+            included.is_some_and(|names| names.iter().any(|name| name == column))
+        };
+        let copies = partition.match_indexes(table);
+        let indexes = copies
             .iter()
-            .filter(|check| check.name != BOUNDS_CHECK && reads_column(&check.expression, column));
+            .filter(|(index, _)| is_built_on(index, column) || includes_column(index))
+            .filter_map(|(_, copy)| copy.as_ref());
+        let checks = table.checks.iter().filter(|check| reads_column(&check.expression, column));
         let keys =
             table.foreign_keys.iter().filter(|key| key.columns.iter().any(|it| it == column));
         indexes.chain(checks.map(|it| &it.name)).chain(keys.map(|it| &it.name)).cloned().collect()
@@ -294,7 +290,7 @@ impl DefinitionReader {
         let mut tables = BTreeMap::from_iter(self.model.list_referencing(retyped));
         tables.extend(self.model.tables().get_key_value(retyped));
         for (key, table) in tables {
-            for partition in table.list_partitions() {
+            for (partition, copies) in self.model.list_partitions(key) {
                 let referring = table.foreign_keys.iter().filter(|it| {
                     let is_implied = it.referred.is_empty() && is_in_primary_key;
                     it.table == *retyped
@@ -302,7 +298,7 @@ impl DefinitionReader {
                 });
                 let mut names: Vec<String> = referring.map(|it| it.name.clone()).collect();
                 if key == retyped {
-                    names.extend(self.list_column_users(table, partition, column));
+                    names.extend(self.list_column_users((key, table), copies, column));
                 }
                 let object = ObjectName::Relation(partition.clone());
                 recreated.extend(names.into_iter().map(|name| (object.clone(), name)));

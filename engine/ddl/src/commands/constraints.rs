@@ -4,11 +4,12 @@
 
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::list_row_references;
-use aerodb_sql::{FullName, SqlError, SqlResult};
+use aerodb_sql::{FullName, IndexKind, SqlError, SqlResult};
 
 use super::index_clauses::{IndexClauses, read_null_treatment};
 use super::reader::DefinitionReader;
 use super::tables::{USE_COLLECTION_API, read_row_expression};
+use crate::model::implied_indexes::describe_index;
 use crate::model::names::is_id_name;
 use crate::model::table_parts::{ConstraintTiming, ForeignKey};
 use crate::model::{
@@ -35,11 +36,15 @@ impl DefinitionReader {
         self.check_constraint_count(key)?;
         let name = cursor.eat("constraint").then(|| cursor.read_name()).transpose()?;
         let table = self.edit_table(key, USE_COLLECTION_API)?;
-        if let Some(name) = name.as_ref().filter(|name| table.has_constraint(name)) {
+        // A dump repeats the keys that a partition has inherited.
+        let may_repeat = table.partition_of.is_some()
+            && (cursor.is_at("primary key") || cursor.is_at("unique") || cursor.is_at("exclude"));
+        if let Some(name) = name.as_ref().filter(|name| table.has_constraint(name) && !may_repeat) {
             let message =
                 format!("constraint \"{name}\" for relation \"{}\" already exists", key.name);
             return Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, message));
         }
+        let index_count = table.indexes.len();
         let reference = if column.is_some() { "references" } else { "foreign key" };
         let kind = cursor.eat_any(&["primary key", "unique", "check", "exclude", reference]);
         match kind {
@@ -53,10 +58,14 @@ impl DefinitionReader {
         }
         let timing = read_timing(cursor)?;
         let table = self.edit_table(key, USE_COLLECTION_API)?;
+        let is_repeated = may_repeat && table.indexes.len() == index_count;
         let table = &mut **table;
         match (kind, table.indexes.last_mut(), table.foreign_keys.last_mut()) {
             _ if timing == ConstraintTiming::Immediate => {}
-            (Some("primary key" | "unique" | "exclude"), Some(index), _) => index.timing = timing,
+            (Some("primary key" | "unique" | "exclude"), Some(index), _) if !is_repeated => {
+                index.timing = timing;
+            }
+            _ if is_repeated => {}
             (Some("references" | "foreign key"), _, Some(added)) => added.timing = timing,
             _ => self.notify("warning", "a check constraint cannot be deferred".to_owned()),
         }
@@ -133,8 +142,8 @@ impl DefinitionReader {
         if index.keys.len().max(included.len()) > KEY_COLUMNS_MAX {
             return Err(exceed("key_columns_max", KEY_COLUMNS_MAX));
         }
-        if self.model.find_parent(key).is_some() {
-            return self.add_partition_index(key, name, index, clauses);
+        if self.reuse_inherited_index(key, name.as_deref(), &index)? {
+            return Ok(());
         }
         index.name = match name {
             Some(name) => self.claim_index_name(key, name)?,
@@ -145,10 +154,6 @@ impl DefinitionReader {
         index.included.iter().try_for_each(|column| table.require_column(column).map(drop))?;
         let origin = table.origin;
         let name = index.name.clone();
-        let partitions: Vec<_> = table.list_partitions().cloned().collect();
-        for partition in &partitions {
-            self.attach_equivalent_index(partition, &index);
-        }
         self.edit_table(key, USE_INDEX_API)?.indexes.push(ModelIndex { origin, ..index });
         self.annotate_index(key, &name, clauses)
     }
@@ -254,6 +259,11 @@ impl DefinitionReader {
             .filter(|it| columns.contains(&it.name))
             .any(|it| render_type(self.model.resolve_type(&it.column_type)) == "citext");
         if is_primary {
+            let index = describe_index("", &columns, IndexKind::Primary);
+            if self.reuse_inherited_index(key, name.as_deref(), &index)? {
+                // It has the timing of the original.
+                return read_timing(cursor).map(drop);
+            }
             name.get_or_insert_with(|| self.choose_relation_name(key, "", "pkey"));
             self.prepare_primary_key(key, &columns)?;
         }
@@ -261,7 +271,8 @@ impl DefinitionReader {
         // name or can hold duplicates until the commit, a unique index enforces it instead.
         let is_deferrable = is_primary && self.accept_key_deferral(cursor, key, &columns)?;
         let lacks_id_name = matches!(&columns[..], [only] if !is_id_name(only));
-        if !is_primary || ignores_case || lacks_id_name || is_deferrable {
+        if !is_primary || ignores_case || lacks_id_name || is_deferrable || self.keeps_row_ids(key)
+        {
             let keys = columns.into_iter().map(|source| IndexKey { source, ..Default::default() });
             let index = ModelIndex {
                 keys: keys.collect(),
@@ -279,6 +290,13 @@ impl DefinitionReader {
         table.primary_key = columns;
         table.primary_key_name.clone_from(&name);
         self.annotate_index(key, &name, clauses)
+    }
+
+    /// Whether a new primary key of the table `key` must not determine the IDs of its rows. A
+    /// partition has those of its parent, and the rows of partitions are not copied for a new key.
+    fn keeps_row_ids(&self, key: &FullName) -> bool {
+        self.model.tables().get(key).is_some_and(|it| it.partition_of.is_some())
+            || !self.model.list_partitions(key).is_empty()
     }
 
     /// As in PostgreSQL, a new table's unique constraint that repeats the primary key is omitted.
@@ -362,7 +380,7 @@ impl DefinitionReader {
         Ok(index)
     }
 
-    fn claim_index_name(&self, table: &FullName, name: String) -> SqlResult<String> {
+    pub(super) fn claim_index_name(&self, table: &FullName, name: String) -> SqlResult<String> {
         let key = FullName::new(table.schema.clone(), name);
         if !self.is_loading() && self.model.has_relation(&key) {
             Err(report_duplicate_relation(&key))
@@ -505,15 +523,7 @@ impl DefinitionReader {
         let name = (!cursor.is_at("on")).then(|| cursor.read_name()).transpose()?;
         cursor.expect("on")?;
         let key = cursor.read_table()?;
-        if self.model.find_parent(&key).is_none() {
-            self.check_constraint_count(&key)?;
-        } else if is_optional
-            && let Some(name) = &name
-            && self.model.has_relation(&FullName::new(key.schema.clone(), name.clone()))
-        {
-            cursor.take_until(&[]);
-            return Ok(());
-        }
+        self.check_constraint_count(&key)?;
         let method = cursor.eat("using").then(|| cursor.read_name()).transpose()?;
         let mut clauses = IndexClauses::default();
         let keys = cursor.read_group(|cursor| clauses.read_key(&self.model, cursor))?;
@@ -538,10 +548,6 @@ impl DefinitionReader {
         is_optional: bool,
         cascades: bool,
     ) -> SqlResult<()> {
-        if let Some((partition, part)) = self.model.find_inert_index(key) {
-            self.drop_inert_part(&partition, &part);
-            return Ok(());
-        }
         let owner = self.model.find_indexed_table(key).cloned();
         let table = owner.as_ref().and_then(|owner| self.model.objects.tables_mut().get_mut(owner));
         let Some((owner, table)) = owner.zip(table) else {

@@ -1,7 +1,7 @@
 //! `DROP`. The objects that depend on a dropped one are found in `dependencies`.
 
 use aerodb_sql::base::sqlstate;
-use aerodb_sql::catalog::names::CatalogObject;
+use aerodb_sql::catalog::names::{CatalogObject, list_row_references};
 use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::reader::{DefinitionReader, refuse_object};
@@ -14,6 +14,7 @@ use crate::model::table_parts::ForeignKey;
 use crate::model::{
     AnnotationKind, ObjectName, ObjectPart, PartKind, describe_key, report_missing_relation,
 };
+use crate::rendering::partitions::split_list;
 use crate::syntax::cursor::{StatementCursor, advise};
 use crate::syntax::signatures::find_signature;
 use crate::syntax::tokens::TokenCursor;
@@ -142,13 +143,13 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         self.collect_routines();
         let mut dropped = Vec::new();
-        let mut tables = Vec::new();
         for key in keys {
-            if !self.drop_partition(key)? {
-                tables.push(key);
+            if let Some((parent, _)) = self.model.find_shared_table(key) {
+                if keys.contains(parent) {
+                    continue;
+                }
+                return Err(super::partitions::report_unconverted(parent));
             }
-        }
-        for key in tables {
             if !self.has_table(key) {
                 self.fail_unless(is_optional, report_missing_relation(key))?;
                 continue;
@@ -167,7 +168,11 @@ impl DefinitionReader {
         cascades: bool,
     ) -> SqlResult<()> {
         let names: Vec<_> = keys.iter().map(|key| describe_key(key)).collect();
-        let objects = keys.iter().map(|key| CatalogObject::Relation((*key).clone())).collect();
+        let partitions =
+            keys.iter().flat_map(|key| self.model.list_partitions(key)).map(|(key, _)| key);
+        let partitions = partitions.filter(|key| !keys.contains(key));
+        let objects =
+            keys.iter().copied().chain(partitions).cloned().map(CatalogObject::Relation).collect();
         self.drop_with_dependents(objects, &format!("{kind} {}", names.join(", ")), cascades)
     }
 
@@ -266,7 +271,18 @@ impl DefinitionReader {
         let is_optional = cursor.eat("if exists");
         let name = cursor.read_name()?;
         let cascades = cursor.read_cascade();
-        match self.edit_table(key, USE_COLLECTION_API)?.require_column(&name).map(drop) {
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        let parts = table.partitioning.iter().flat_map(|it| split_list(&it.key)).flatten();
+        let mut read = parts.flat_map(|part| list_row_references(&part).unwrap_or_default());
+        if read.any(|it| it.name == name) {
+            let message = format!(
+                "cannot drop column \"{name}\" because it is part of the partition key of relation \
+                 \"{}\"",
+                key.name
+            );
+            return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, message));
+        }
+        match table.require_column(&name).map(drop) {
             Ok(()) => {
                 let subject = format!("column {name} of table {}", describe_key(key));
                 self.drop_with_dependents(

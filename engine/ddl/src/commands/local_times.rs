@@ -11,6 +11,7 @@ use aerodb_sql::catalog::names::{apply_edits, quote_string};
 use aerodb_sql::{ExpressionContext, SessionZone, SqlResult, SqlType, StructuredType};
 
 use super::reader::DefinitionReader;
+use crate::rendering::partitions::render_tests;
 use crate::syntax::cursor::exceed;
 use crate::syntax::tokens::{TokenKind, tokenize};
 
@@ -90,13 +91,16 @@ fn list_instants(
     for definition in model.list_definitions(|_, source| has_padding(source)) {
         bindings.push(definition.bind(model, catalog));
     }
-    for (key, table) in model.tables() {
-        let Some(partitioning) = &table.partitioning else { continue };
+    for table in model.tables().values().filter(|it| it.origin.is_some()) {
+        let Some((link, (key, parent))) = table.partition_of.as_ref().zip(model.find_parent(table))
+        else {
+            continue;
+        };
+        let Some(partitioning) = &parent.partitioning else { continue };
         let context = ExpressionContext { table: Some(key.clone()), ..Default::default() };
-        for bound in partitioning.added.iter().filter_map(|name| partitioning.bounds.get(name)) {
-            for test in bound.render_tests(&partitioning.key) {
-                bindings.push(catalog.bind_expression_names(&test, &context));
-            }
+        for test in render_tests(&link.bound, &partitioning.key).iter().filter(|it| has_padding(it))
+        {
+            bindings.push(catalog.bind_expression_names(test, &context));
         }
     }
     Ok(bindings.into_iter().flatten().flat_map(|names| names.instant_literals).collect())

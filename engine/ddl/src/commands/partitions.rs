@@ -1,50 +1,59 @@
-//! Partitioned tables, which are stored as one table. A partition names some of its rows. Only the
-//! table's owner can use that name, so its privileges and policies have nothing to protect.
+//! `PARTITION BY`, and the statements that create, attach and detach partitions. Their bounds are
+//! validated after the last statement, once the tables are compiled.
 
+use aerodb_proto::SqlPartitionStorage;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{FullName, SqlError, SqlResult};
 
 use super::index_clauses::IndexClauses;
-use super::partition_bounds::render_condition;
+use super::partition_bounds::read_bound;
 use super::reader::DefinitionReader;
-use super::tables::USE_COLLECTION_API;
-use crate::derivation::partitions::{USE_PARENT, report_overlap};
-use crate::model::partitions::{BOUNDS_CHECK, PartitionBound, TablePartitioning};
+use super::tables::{TABLE_CONSTRAINTS, USE_COLLECTION_API};
+use crate::derivation::partitions::refuse_subpartitions;
+use crate::model::partitions::{PartitionLink, TablePartitioning};
 use crate::model::{
-    AnnotationKind, DefinitionModel, ModelCheck, ModelTable, ObjectName, ObjectPart, describe_key,
-    report_duplicate_relation, report_missing_relation,
+    ModelColumn, ModelTable, ObjectName, ValueSource, describe_key, report_duplicate_relation,
+    report_missing_relation,
 };
-use crate::rendering::quote_key;
-use crate::syntax::cursor::{StatementCursor, exceed, refuse};
+use crate::syntax::cursor::{StatementCursor, advise, refuse};
 
-/// The maximum number of partitions of one table.
-const PARTITIONS_MAX: usize = 1_024;
-/// The actions of `ALTER TABLE` that concern only the direct use of a partition.
-const INERT_ACTIONS: [&str; 2] = ["replica identity full", "replica identity default"];
-
-impl ModelTable {
-    /// Regenerates the check that some partition accepts each row. It keeps its position among the
-    /// checks, so that rendering and reloading the table gives the same order.
-    fn update_bounds_check(&mut self) {
-        let Some(expression) =
-            self.partitioning.as_ref().and_then(|it| render_condition(&it.key, it.bounds.values()))
-        else {
-            self.checks.retain(|check| check.name != BOUNDS_CHECK);
-            return;
+/// Fails unless the columns of `attached` fit those of `parent`.
+fn check_columns(attached: &ModelTable, parent: &ModelTable, names: [&str; 2]) -> SqlResult<()> {
+    let [name, parent_name] = names;
+    let fail = |message| Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, message));
+    if let Some(extra) = attached.columns.iter().find(|it| parent.find_column(&it.name).is_none()) {
+        return fail(format!(
+            "table \"{name}\" contains column \"{}\" not found in parent \"{parent_name}\"",
+            extra.name
+        ));
+    }
+    for wanted in &parent.columns {
+        let column = &wanted.name;
+        let Some(own) = attached.find_column(column) else {
+            return fail(format!("child table is missing column \"{column}\""));
         };
-        let check = ModelCheck { name: BOUNDS_CHECK.to_owned(), expression, is_unvalidated: true };
-        match self.checks.iter_mut().find(|check| check.name == BOUNDS_CHECK) {
-            Some(known) => *known = check,
-            None => self.checks.push(check),
+        if !own.has_type_and_collation_of(wanted) {
+            return fail(format!(
+                "child table \"{name}\" has different type for column \"{column}\""
+            ));
+        }
+        if wanted.is_not_null && !own.is_not_null {
+            return fail(format!(
+                "column \"{column}\" in child table \"{name}\" must be marked NOT NULL"
+            ));
+        }
+        if own.is_generated() != wanted.is_generated() {
+            return fail(format!(
+                "column \"{column}\" must be generated in both tables, or in neither"
+            ));
+        }
+        if matches!(own.source, ValueSource::Identity { .. }) {
+            let message =
+                format!("table \"{name}\" being attached contains an identity column \"{column}\"");
+            return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
     }
-}
-
-impl DefinitionModel {
-    /// The table that has the partition `key`.
-    pub(crate) fn find_parent(&self, key: &FullName) -> Option<FullName> {
-        self.find_partitioned(key).map(|(parent, _)| parent.clone())
-    }
+    Ok(())
 }
 
 impl DefinitionReader {
@@ -64,52 +73,39 @@ impl DefinitionReader {
             return Err(cursor.locate(refuse("an operator class in a partition key", "Remove it.")));
         }
         let key = cursor.read_enclosed()?;
-        let edited = self.edit_table(table, USE_COLLECTION_API)?;
-        edited.partitioning = Some(TablePartitioning { method, key, ..Default::default() });
-        edited.update_bounds_check();
-        let mut message = format!(
-            "table {} is stored as one table, so only its owner can name its partitions",
-            describe_key(table)
-        );
-        // Ranges are usually added by a scheduled function, which cannot define anything here.
-        let advice = "; functions cannot add any, so give later rows a DEFAULT partition";
-        message.extend((method == "range").then_some(advice));
-        self.notify("warning", message);
+        // Only earlier releases have stored a table without its declaration.
+        let is_shared = self.is_loading() || self.shared_tables.contains(table);
+        let storage =
+            if is_shared { SqlPartitionStorage::Shared } else { SqlPartitionStorage::Separate };
+        self.edit_table(table, USE_COLLECTION_API)?.partitioning =
+            Some(TablePartitioning { method, key, storage, ..Default::default() });
         Ok(())
     }
 
-    /// Applies a statement about a partition. Returns whether it is one.
+    /// Applies a statement that changes the partitions of a table. Returns whether it is one.
     pub(super) fn apply_partition_statement(
         &mut self,
         cursor: &mut StatementCursor<'_>,
     ) -> SqlResult<bool> {
-        let verbs = [
+        let mut ahead = *cursor;
+        let is_applied = match ahead.eat_any(&[
             "create table",
             "create unlogged table",
             "alter table",
             "alter index",
-            "create index",
-            "create unique index",
-            "create policy",
-            "alter policy",
-            "drop policy",
-            "create trigger",
-        ];
-        let mut ahead = *cursor;
-        let is_applied = match ahead.eat_any(&verbs) {
-            Some("create table" | "create unlogged table") => self.create_partition(&mut ahead)?,
+        ]) {
             Some("alter table") => self.alter_partitions(&mut ahead)?,
             Some("alter index") => {
-                if let Ok(FullName { name: parent_index, .. }) = ahead.read_key()
+                if let Ok(original) = ahead.read_key()
                     && ahead.eat("attach partition")
                 {
-                    self.attach_index(&parent_index, &ahead.read_key()?);
+                    self.attach_index(&original, &ahead.read_key()?)?;
                     true
                 } else {
                     false
                 }
             }
-            Some(verb) => self.accept_partition_object(&mut ahead, verb)?,
+            Some(_) => self.create_partition(&mut ahead)?,
             None => false,
         };
         if is_applied {
@@ -118,13 +114,17 @@ impl DefinitionReader {
         Ok(is_applied)
     }
 
-    fn edit_partitioning(&mut self, parent: &FullName) -> SqlResult<&mut TablePartitioning> {
-        self.edit_table(parent, USE_COLLECTION_API)?.partitioning.as_mut().ok_or_else(|| {
-            SqlError::new(
-                sqlstate::INVALID_OBJECT_DEFINITION,
-                format!("table \"{}\" is not partitioned", parent.name),
-            )
-        })
+    /// The table `key`, which must be partitioned.
+    fn find_partitioned(&self, key: &FullName) -> SqlResult<(ModelTable, TablePartitioning)> {
+        let table = self.model.tables().get(key).ok_or_else(|| report_missing_relation(key))?;
+        let Some(partitioning) = table.partitioning.clone() else {
+            let message = format!("table \"{}\" is not partitioned", key.name);
+            return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message));
+        };
+        if !table.is_partitioned() && self.is_strict() {
+            return Err(report_unconverted(key));
+        }
+        Ok((table.clone(), partitioning))
     }
 
     fn create_partition(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
@@ -133,247 +133,198 @@ impl DefinitionReader {
         if !cursor.eat("partition of") {
             return Ok(false);
         }
-        self.require_own_schema(&key.schema)?;
+        self.require_table_schema(&key.schema)?;
         if self.model.has_relation(&key) {
             cursor.take_until(&[]);
             self.fail_unless(is_optional, report_duplicate_relation(&key))?;
             return Ok(true);
         }
-        let parent = cursor.read_key()?;
+        let parent_key = cursor.read_key()?;
+        let (parent, partitioning) = self.find_partitioned(&parent_key)?;
+        let mut elements = *cursor;
         if cursor.is_at("(") {
-            return Err(cursor.locate(refuse("a constraint of only one partition", USE_PARENT)));
+            cursor.take_group()?;
         }
-        self.add_partition(cursor, &parent, key).map(|()| true)
-    }
-
-    /// Reads the bound of a new partition.
-    fn add_partition(
-        &mut self,
-        cursor: &mut StatementCursor<'_>,
-        parent: &FullName,
-        key: FullName,
-    ) -> SqlResult<()> {
-        let is_new = !self.is_loading();
-        let partitioning = self.edit_partitioning(parent)?;
-        let bound = PartitionBound::read(cursor, partitioning.method)?;
-        if partitioning.bounds.values().any(|known| known.overlaps(&bound)) {
-            return Err(report_overlap(&key));
+        let bound = read_bound(cursor, partitioning.method)?;
+        if !parent.is_partitioned() {
+            self.add_shared_partition(&parent_key, key, bound)?;
+            return Ok(true);
         }
-        if partitioning.bounds.len() >= PARTITIONS_MAX {
-            return Err(exceed("partitions_max", PARTITIONS_MAX));
+        if cursor.is_at("partition by") {
+            return Err(cursor.locate(refuse_subpartitions()));
         }
-        partitioning.added.extend(is_new.then(|| key.clone()));
-        partitioning.bounds.insert(key, bound);
-        let units = partitioning.bounds.len() / 16;
-        self.edit_table(parent, USE_COLLECTION_API)?.update_bounds_check();
-        self.is_stale = true;
-        self.spend(units)
-    }
-
-    /// Reads what follows `ALTER TABLE`, if it attaches or changes a partition.
-    fn alter_partitions(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
-        cursor.eat("if exists");
-        let key = cursor.read_table()?;
-        if cursor.eat("attach partition") {
-            return self.attach_partition(cursor, &key).map(|()| true);
-        }
-        let Some(parent) = self.model.find_parent(&key) else { return Ok(false) };
-        if cursor.is_at("owner to") {
-            self.change_owner(cursor, &ObjectName::Relation(key.clone()))?;
-        } else if cursor.eat("enable row level security") {
-            self.annotate(&key, ObjectPart::WHOLE, AnnotationKind::RowSecurity, Vec::new());
-        } else if cursor.eat("disable row level security") {
-            self.remove_annotation(&key, ObjectPart::WHOLE, AnnotationKind::RowSecurity);
-        } else if cursor.eat_any(&INERT_ACTIONS).is_none()
-            && !self.change_partition_key(cursor, &parent, &key)?
-            && !self.apply_inert_action(cursor, &key)?
-        {
-            // Dumps repeat the parent's keys on each partition. They are only noted here, and
-            // validation later requires the parent to have them.
-            let start = *cursor;
-            if cursor.eat("add constraint") {
-                cursor.read_name()?;
-            } else {
-                cursor.eat("add");
-            }
-            let Some(kind) = cursor.eat_any(&["primary key", "unique"]) else {
-                return Err(start.refuse_next(USE_PARENT));
-            };
-            let columns = cursor.read_group(StatementCursor::read_name)?;
-            if kind == "primary key" {
-                for column in &columns {
-                    self.require_not_null(&parent, &key, column)?;
+        self.insert_table(&key)?;
+        self.edit_table(&key, USE_COLLECTION_API)?.partition_of =
+            Some(PartitionLink { parent: parent_key, bound });
+        self.inherit_parts(&key, None)?;
+        if elements.is_at("(") {
+            elements.read_group(|cursor| {
+                if TABLE_CONSTRAINTS.iter().any(|word| cursor.is_at(word)) {
+                    return self.add_constraint(cursor, &key, None);
                 }
+                let column = cursor.read_name()?;
+                cursor.eat("with options");
+                self.edit_table(&key, USE_COLLECTION_API)?.require_column(&column)?;
+                self.read_column_options(cursor, &key, &column)
+            })?;
+        }
+        self.read_table_options(cursor, &key).map(|()| true)
+    }
+
+    /// Reads what follows `ALTER TABLE`, if it changes the partitions of the table.
+    fn alter_partitions(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
+        let is_optional = cursor.eat("if exists");
+        let key = cursor.read_table()?;
+        match cursor.eat_any(&["attach partition", "detach partition"]) {
+            Some(_) if is_optional && !self.model.has_relation(&key) => {
+                cursor.take_until(&[]);
+                self.fail_unless(true, report_missing_relation(&key))?;
             }
-            self.edit_partitioning(&parent)?.unique_keys.push(columns);
+            Some("attach partition") => self.attach_partition(cursor, &key)?,
+            Some(_) => self.detach_partition(cursor, &key)?,
+            None => return self.alter_shared_table(cursor, &key),
         }
         Ok(true)
     }
 
-    /// Notes that `column` is `NOT NULL` in `partition`. Only `parent` can enforce that, so
-    /// validation later requires it to have the constraint.
-    fn require_not_null(
-        &mut self,
-        parent: &FullName,
-        partition: &FullName,
-        column: &str,
-    ) -> SqlResult<()> {
-        if self.model.tables().get(parent).is_some_and(|table| table.is_not_null(column)) {
-            return Ok(());
-        }
-        if self.is_strict() {
-            self.edit_partitioning(parent)?.not_null_columns.push(column.to_owned());
-        } else {
-            // Earlier releases accepted this, so existing project files must stay valid.
-            let message = format!(
-                "NOT NULL on column \"{column}\" of partition {} is not enforced unless table {} \
-                 has it too",
-                describe_key(partition),
-                describe_key(parent)
-            );
-            self.notify("warning", message);
-        }
-        Ok(())
-    }
-
-    /// Adds, validates or drops a foreign key of `partition`, and returns whether the next action
-    /// is one of these. The key is stored with those of `parent`.
-    fn change_partition_key(
-        &mut self,
-        cursor: &mut StatementCursor<'_>,
-        parent: &FullName,
-        partition: &FullName,
-    ) -> SqlResult<bool> {
-        let mut ahead = *cursor;
-        if let Some(verb) = ahead.eat_any(&["drop constraint", "validate constraint"]) {
-            ahead.eat("if exists");
-            let name = ahead.read_name()?;
-            let mut keys =
-                self.model.tables().get(parent).into_iter().flat_map(|it| &it.foreign_keys);
-            if !keys.any(|it| it.name == name && it.partition.as_ref() == Some(partition)) {
-                return Ok(false);
-            }
-            cursor.expect(verb)?;
-            if verb == "drop constraint" {
-                self.drop_constraint(cursor, parent)?;
-            } else {
-                self.validate_constraint(cursor, parent)?;
-            }
-        } else {
-            if ahead.eat_any(&["add constraint", "add"]) == Some("add constraint") {
-                ahead.read_name()?;
-            }
-            if !ahead.is_at("foreign key") {
-                return Ok(false);
-            }
-            cursor.expect("add")?;
-            self.add_constraint(cursor, parent, None)?;
-            if let Some(added) =
-                self.edit_table(parent, USE_COLLECTION_API)?.foreign_keys.last_mut()
-            {
-                added.partition = Some(partition.clone());
-            }
-        }
-        self.is_stale = true;
-        Ok(true)
-    }
-
-    /// Replaces an empty table by a partition. The parent must enforce all that the table did.
     fn attach_partition(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        parent: &FullName,
+        parent_key: &FullName,
     ) -> SqlResult<()> {
         let key = cursor.read_key()?;
-        self.edit_partitioning(parent)?;
-        self.collect_routines();
-        let model = &self.model;
-        let find =
-            |key: &FullName| model.tables().get(key).ok_or_else(|| report_missing_relation(key));
-        let parent_table = find(parent)?;
-        let attached = find(&key)?;
+        if self.is_loading() {
+            return self.load_attachment(cursor, parent_key, &key);
+        }
+        let (parent, partitioning) = self.find_partitioned(parent_key)?;
+        if !parent.is_partitioned() {
+            return Err(report_unconverted(parent_key));
+        }
+        let bound = read_bound(cursor, partitioning.method)?;
+        if self.model.find_query_view(&key).is_some() || self.model.views().contains_key(&key) {
+            return Err(SqlError::new(
+                sqlstate::WRONG_OBJECT_TYPE,
+                format!("\"{}\" is not a table", key.name),
+            ));
+        }
+        let attached = self.edit_table(&key, USE_COLLECTION_API)?;
+        if attached.partition_of.is_some() {
+            let message = format!("\"{}\" is already a partition", key.name);
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message));
+        }
         if attached.partitioning.is_some() {
-            return Err(refuse("attaching a partitioned table", "Use one level of partitions."));
+            return Err(refuse_subpartitions());
         }
-        let has_same_columns = attached.columns.len() == parent_table.columns.len()
-            && attached.columns.iter().all(|column| {
-                parent_table
-                    .find_column(&column.name)
-                    .is_some_and(|it| it.has_type_and_collation_of(column))
-            });
-        if !has_same_columns {
-            let message =
-                format!("table \"{}\" has other columns than \"{}\"", key.name, parent.name);
-            return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, message));
-        }
-        let is_shared = |check: &ModelCheck| {
-            parent_table.checks.iter().any(|it| it.expression == check.expression)
-        };
-        let unique = attached.indexes.iter().filter(|index| index.restricts_rows());
-        if !attached.checks.iter().all(is_shared)
-            || !attached.foreign_keys.is_empty()
-            || unique.clone().any(|it| !it.is_unique || it.keys.iter().any(|key| key.is_expression))
-            || model.triggers.get(&model.name_collection(&key)).is_some_and(|all| !all.is_empty())
+        check_columns(attached, &parent, [&key.name, &parent_key.name])?;
+        // Rows pass between a table and its partitions by position.
+        let find_position =
+            |column: &ModelColumn| parent.columns.iter().position(|it| it.name == column.name);
+        attached.columns.sort_by_key(find_position);
+        attached.partition_of = Some(PartitionLink { parent: parent_key.clone(), bound });
+        self.inherit_parts(&key, None)
+    }
+
+    /// Reads the attachment in the stored source of the partition `key`, which has all its parts.
+    fn load_attachment(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        parent: &FullName,
+        key: &FullName,
+    ) -> SqlResult<()> {
+        let methods = ["list", "range", "hash"].into_iter();
+        let start = *cursor;
+        let mut bounds = methods.filter_map(|method| {
+            *cursor = start;
+            read_bound(cursor, method).ok()
+        });
+        let bound = bounds.next().ok_or_else(|| start.reject("a partition bound"))?;
+        self.edit_table(key, USE_COLLECTION_API)?.partition_of =
+            Some(PartitionLink { parent: parent.clone(), bound });
+        if let Some(table) = self.model.objects.tables_mut().get_mut(parent)
+            && let Some(partitioning) =
+                table.partitioning.as_mut().filter(|it| it.shared_bounds.is_empty())
         {
-            return Err(refuse("a constraint or trigger of only one partition", USE_PARENT));
+            partitioning.storage = SqlPartitionStorage::Separate;
         }
-        let mut keys: Vec<Vec<String>> =
-            unique.map(|index| index.list_columns().map(str::to_owned).collect()).collect();
-        keys.extend((!attached.primary_key.is_empty()).then(|| attached.primary_key.clone()));
-        let former = attached.clone();
-        if !former.is_unstored() {
-            // Its collection is dropped, which must not lose rows.
-            self.renamed_collections.push(self.model.name_collection(&key));
-        }
-        self.apply_plain(&format!("drop table {}", quote_key(&key)))?;
-        self.edit_partitioning(parent)?.unique_keys.extend(keys);
-        for column in former.columns.iter().filter(|column| column.is_not_null) {
-            self.require_not_null(parent, &key, &column.name)?;
-        }
-        self.add_partition(cursor, parent, key.clone())?;
-        self.keep_attached_parts(parent, &key, &former);
         Ok(())
     }
 
-    /// Handles an index, policy or trigger on a partition, and returns whether it is on one.
-    /// Policies and non-unique indexes are only recorded.
-    fn accept_partition_object(
+    fn detach_partition(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        verb: &str,
-    ) -> SqlResult<bool> {
-        let mut ahead = *cursor;
-        if !ahead.is_at("on") {
-            ahead.take_until(&["on"]);
+        parent_key: &FullName,
+    ) -> SqlResult<()> {
+        let key = cursor.read_key()?;
+        // Detaching changes only the catalog, so it is as quick without this.
+        cursor.eat("concurrently");
+        let (parent, _) = self.find_partitioned(parent_key)?;
+        let detached = self.edit_table(&key, USE_COLLECTION_API)?;
+        if detached.partition_of.take_if(|it| it.parent == *parent_key).is_none() {
+            let message = format!(
+                "relation \"{}\" is not a partition of relation \"{}\"",
+                key.name, parent_key.name
+            );
+            return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, message));
         }
-        ahead.eat_any(&["on only", "on"]);
-        let parent = ahead.read_key().ok().and_then(|key| self.model.find_parent(&key));
-        let Some(parent) = parent else { return Ok(false) };
-        let is_unique = verb == "create unique index";
-        if is_unique {
-            ahead.eat("using btree");
-            let columns = ahead.read_group(StatementCursor::read_name)?;
-            ahead.expect_end()?;
-            self.edit_partitioning(&parent)?.unique_keys.push(columns);
+        for (own, original) in detached.columns.iter_mut().zip(&parent.columns) {
+            if matches!(original.source, ValueSource::Identity { .. }) {
+                own.source = ValueSource::Plain;
+            }
         }
-        match verb {
-            "create trigger" => return Err(refuse("a trigger of only one partition", USE_PARENT)),
-            "create index" | "create unique index" => self.create_index(cursor, is_unique)?,
-            _ => self.change_partition_policy(cursor, verb)?,
+        // The policies of its parent no longer protect its rows.
+        let needs_protection =
+            parent.has_row_security && !std::mem::replace(&mut detached.has_row_security, true);
+        self.is_stale = true;
+        if needs_protection {
+            let message = format!(
+                "enabled row-level security on table {}, as on its former parent",
+                describe_key(&key)
+            );
+            self.notify("notice", message);
         }
-        Ok(true)
+        Ok(())
     }
 
-    /// Drops `key` if it is a partition, and returns whether it is one.
-    pub(super) fn drop_partition(&mut self, key: &FullName) -> SqlResult<bool> {
-        let Some(parent) = self.model.find_parent(key) else { return Ok(false) };
-        let partitioning = self.edit_partitioning(&parent)?;
-        partitioning.bounds.remove(key);
-        partitioning.has_dropped = true;
-        let table = self.edit_table(&parent, USE_COLLECTION_API)?;
-        table.update_bounds_check();
-        table.foreign_keys.retain(|it| it.partition.as_ref() != Some(key));
-        self.is_stale = true;
-        Ok(true)
+    /// Makes `copy` the index that stands for `original` in its partition. An equivalent index that
+    /// the partition has inherited meanwhile is dropped, as a dump expects.
+    fn attach_index(&mut self, original: &FullName, copy: &FullName) -> SqlResult<()> {
+        let find_table = |index| {
+            self.model
+                .find_indexed_table(index)
+                .cloned()
+                .ok_or_else(|| report_missing_relation(index))
+        };
+        let parent = self.model.tables().expect(&find_table(original)?).clone();
+        let key = find_table(copy)?;
+        let table = self.edit_table(&key, USE_COLLECTION_API)?;
+        let pairs = table.match_indexes(&parent);
+        if pairs.iter().any(|(_, name)| name.as_ref() == Some(&copy.name)) {
+            return Ok(());
+        }
+        let inherited = pairs.into_iter().find(|(index, _)| index.name == original.name);
+        let own = table.indexes.iter().find(|index| index.name == copy.name);
+        let Some((_, Some(inherited))) =
+            inherited.filter(|(index, _)| own.is_some_and(|it| it.is_equivalent(index)))
+        else {
+            let message = format!(
+                "cannot attach index \"{}\" as a partition of index \"{}\"",
+                copy.name, original.name
+            );
+            let error = SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message);
+            return Err(advise(error, "The index definitions do not match."));
+        };
+        table.indexes.retain(|index| index.name != inherited);
+        self.touch_record(&ObjectName::Relation(key));
+        Ok(())
     }
+}
+
+pub(super) fn report_unconverted(table: &FullName) -> SqlError {
+    let message = format!(
+        "the partitions of table {} cannot change until it is converted to this version's storage",
+        describe_key(table)
+    );
+    let hint = "Finish the upgrade of all nodes. If that is done, the leader's log says what \
+                prevents the conversion.";
+    advise(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message), hint)
 }

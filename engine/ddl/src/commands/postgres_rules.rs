@@ -9,7 +9,7 @@ use super::database_settings::read_setting_name;
 use super::script::ScriptStatement;
 use crate::model::ModelTable;
 use crate::model::names::free_name;
-use crate::rendering::settings::{CLIENT_HISTORY, COLLECTION, TEMPORARY_MARK};
+use crate::rendering::settings::{CLIENT_HISTORY, COLLECTION, INDEXED_KEY, TEMPORARY_MARK};
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::tokens::{TokenCursor, tokenize};
 
@@ -106,6 +106,8 @@ pub(super) fn read_storage_parameters(
                 return Err(invalid(format!("invalid collection name \"{collection}\"")));
             }
             parameters.collection = Some(collection);
+        } else if name == INDEXED_KEY && change == OptionChange::Set {
+            table.move_key_to_index();
         } else if name == TEMPORARY_MARK {
             // It is recorded as an annotation, for the system catalog.
         } else if name.starts_with("aerodb.") {

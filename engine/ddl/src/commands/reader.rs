@@ -119,6 +119,8 @@ pub(crate) struct DefinitionReader {
     /// The stored indexes of each table, while project files replace them. An unnamed index keeps
     /// the name that an earlier release generated without its `INCLUDE` columns.
     pub(crate) stored_indexes: BTreeMap<FullName, Vec<ModelIndex>>,
+    /// The stored tables that have shared partitions, while project files replace them.
+    pub(crate) shared_tables: BTreeSet<FullName>,
     /// The time zone of the session.
     pub(crate) zone: SessionZone,
     /// The parameters of the connection that has sent the statements.
@@ -165,6 +167,7 @@ impl DefinitionReader {
             unapplied: UnappliedStatements::Refuse,
             kept_keys: BTreeMap::new(),
             stored_indexes: BTreeMap::new(),
+            shared_tables: BTreeSet::new(),
             zone: SessionZone::default(),
             settings: ConnectionSettings::default(),
             firing_command: None,
@@ -300,11 +303,16 @@ impl DefinitionReader {
             return Ok(());
         }
         let assigns_ids = self.is_strict() && (cursor.is_at("create") || cursor.is_at("alter"));
-        if !assigns_ids && !cursor.is_at("alter") && !cursor.is_at("drop") {
+        let is_new_index = !self.is_loading()
+            && (cursor.is_at("create index") || cursor.is_at("create unique index"));
+        if !assigns_ids && !is_new_index && !cursor.is_at("alter") && !cursor.is_at("drop") {
             return self.dispatch_statement(cursor);
         }
         let before = self.model.clone();
         self.dispatch_statement(cursor)?;
+        if !self.is_loading() {
+            self.update_partitions(&before)?;
+        }
         for object in self.model.list_changed_objects(&before) {
             self.model.release_record(&object);
             if assigns_ids {
@@ -559,6 +567,11 @@ impl DefinitionReader {
             let alternative = "Only triggers on auth.users and storage.objects, and policies on \
                                storage.objects, can be defined in Supabase's schemas.";
             return Err(refuse(&format!("this statement on {name}"), alternative));
+        }
+        if !self.model.tables().contains_key(key)
+            && let Some((parent, _)) = self.model.find_shared_table(key)
+        {
+            return Err(super::partitions::report_unconverted(parent));
         }
         let table = self
             .model

@@ -20,7 +20,7 @@ impl DefinitionModel {
         let mut relations = tables.clone();
         for key in tables {
             for table in self.tables().get(key).into_iter().chain(before.tables().get(key)) {
-                relations.extend(table.list_partitions());
+                relations.extend(table.list_shared_partitions());
             }
         }
         relations.extend(self.sequences().list_differences(before.sequences(), |_, _| true));

@@ -20,9 +20,11 @@ use super::materialized_views::split_creation;
 use super::reader::DefinitionReader;
 use super::script::{ScriptStatement, classify_script, find_block_body};
 use super::tables::USE_COLLECTION_API;
+use crate::derivation::records::describe_column;
 use crate::derivation::validate::run_probe;
 use crate::model::partitions::BOUNDS_CHECK;
 use crate::model::roles::DEFAULT_GRANTEES;
+use crate::model::table_parts::IntegerForm;
 use crate::model::{
     AnnotationKind, ModelColumn, ObjectName, ObjectPart, PartKind, ValueSource, is_key,
     report_missing_relation,
@@ -77,7 +79,12 @@ impl DefinitionReader {
         for mut column in source.columns.clone() {
             parts.push((PartKind::Column, column.name.clone(), column.name.clone()));
             self.require_new_column(key, &column.name)?;
-            column.stored_form = None;
+            // A copy of a partitioned table is usually loaded and attached, which needs the same
+            // form.
+            let is_attached_id = source.is_in_partition_tree()
+                && source.primary_key != [column.name.as_str()]
+                && describe_column(&self.model, &source, &column).stores_integer_id;
+            column.stored_form = is_attached_id.then_some(IntegerForm::Id);
             column.source = match column.source {
                 ValueSource::Identity { sequence, is_always } if included.contains("identity") => {
                     let sequence = self.copy_owned_sequence(&sequence, key, &column.name)?;

@@ -75,6 +75,11 @@ impl DefinitionReader {
         }
         self.model.objects.tables_mut().insert(to.clone(), table);
         self.model.edit_keys_to(from, |key| key.table.clone_from(to));
+        for key in list_keys(self.model.list_partitions(from)) {
+            if let Some(link) = &mut self.edit_table(&key, USE_COLLECTION_API)?.partition_of {
+                link.parent.clone_from(to);
+            }
+        }
         let owned = list_keys(self.model.list_owned_sequences(Some(from)));
         for key in &owned {
             if let Some(owner) =
@@ -160,8 +165,6 @@ impl DefinitionReader {
         if let Some(change) = super::annotations::OptionChange::read(cursor) {
             if let Some((ObjectName::Relation(table), part)) = self.identify_index(key) {
                 self.annotate_options(*cursor, &table, part, change)?;
-            } else if let Some((partition, part)) = self.model.find_inert_index(key) {
-                self.annotate_options(*cursor, &partition, part, change)?;
             }
             return cursor.take_group().map(drop);
         }
@@ -171,10 +174,6 @@ impl DefinitionReader {
         let to = FullName::new(key.schema.clone(), cursor.read_name()?);
         if self.model.has_relation(&to) {
             return Err(report_duplicate_relation(&to));
-        }
-        if let Some((partition, part)) = self.model.find_inert_index(key) {
-            self.rename_inert_part(partition, &part, &to.name);
-            return Ok(());
         }
         let parent = self.model.find_indexed_table(key).cloned();
         let table =

@@ -85,18 +85,8 @@ impl DefinitionReader {
             cursor.take_until(&[]);
             return self.fail_unless(is_optional, report_duplicate_relation(&key));
         }
-        self.check_table_name(&key)?;
         let copied = self.read_copied_columns(cursor)?;
-        let table = ModelTable::from(TableDeclaration {
-            collection: self.model.choose_collection(&key),
-            grants: self.list_initial_table_grants(&key.schema),
-            has_row_security: self.model.api_settings.secures_new_tables,
-            origin: self.origin,
-            is_new: true,
-            ..Default::default()
-        });
-        self.model.objects.tables_mut().insert(key.clone(), table);
-        self.is_stale = true;
+        self.insert_table(&key)?;
         if let Some(columns) = copied {
             for column in columns {
                 self.require_new_column(&key, &column.name)?;
@@ -145,17 +135,42 @@ impl DefinitionReader {
         if cursor.eat("partition by") {
             self.read_partitioning(cursor, &key)?;
         }
+        self.read_table_options(cursor, &key)
+    }
+
+    /// Adds the table `key`, without columns.
+    pub(super) fn insert_table(&mut self, key: &FullName) -> SqlResult<()> {
+        self.check_table_name(key)?;
+        let table = ModelTable::from(TableDeclaration {
+            collection: self.model.choose_collection(key),
+            grants: self.list_initial_table_grants(&key.schema),
+            has_row_security: self.model.api_settings.secures_new_tables,
+            origin: self.origin,
+            is_new: true,
+            ..Default::default()
+        });
+        self.model.objects.tables_mut().insert(key.clone(), table);
+        self.is_stale = true;
+        Ok(())
+    }
+
+    /// Reads the last clauses of `CREATE TABLE`.
+    pub(super) fn read_table_options(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &FullName,
+    ) -> SqlResult<()> {
         cursor.eat("using heap");
         cursor.eat("without oids");
         let mut collection = None;
         if cursor.eat("with") {
-            collection = self.apply_storage_parameters(cursor, &key, OptionChange::Set)?;
+            collection = self.apply_storage_parameters(cursor, key, OptionChange::Set)?;
         }
         cursor.eat_default_tablespace("tablespace");
         // Project files have no order that could decide which of two tables gets a collection name,
         // so a collision is an error there.
-        match collection.or_else(|| self.is_reading_files.then(|| imply_collection(&key))) {
-            Some(collection) => self.assign_collection(&key, collection),
+        match collection.or_else(|| self.is_reading_files.then(|| imply_collection(key))) {
+            Some(collection) => self.assign_collection(key, collection),
             None => Ok(()),
         }
     }
@@ -264,12 +279,22 @@ impl DefinitionReader {
         };
         self.edit_table(key, USE_COLLECTION_API)?.columns.push(column);
         self.is_stale = true;
+        self.read_column_options(cursor, key, &name)
+    }
+
+    /// Reads the default and the constraints of the column `name`.
+    pub(super) fn read_column_options(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &FullName,
+        name: &str,
+    ) -> SqlResult<()> {
         while !cursor.is_done() && !cursor.is_at(",") && !cursor.is_at(")") {
-            if self.apply_collation(cursor, key, &name)? {
+            if self.apply_collation(cursor, key, name)? {
                 continue;
             }
             if cursor.eat("storage") {
-                self.annotate_column(cursor, key, &name, AnnotationKind::Storage)?;
+                self.annotate_column(cursor, key, name, AnnotationKind::Storage)?;
                 continue;
             }
             if cursor.eat("compression") {
@@ -282,20 +307,23 @@ impl DefinitionReader {
             }
             let Some(option) = unnamed.eat_any(&["not null", "null", "default", "generated"])
             else {
-                self.add_constraint(cursor, key, Some(&name))?;
+                self.add_constraint(cursor, key, Some(name))?;
                 continue;
             };
             let start = std::mem::replace(cursor, unnamed);
             let source = match option {
-                "default" => self.read_column_default(cursor, key, &name)?,
-                "generated" => self.read_generated(cursor, key, &name)?,
+                "default" => self.read_column_default(cursor, key, name)?,
+                "generated" => self.read_generated(cursor, key, name)?,
                 _ => {
-                    self.edit_column(key, &name)?.is_not_null |= option == "not null";
+                    self.edit_column(key, name)?.is_not_null |= option == "not null";
                     continue;
                 }
             };
-            let column = self.edit_column(key, &name)?;
-            if std::mem::replace(&mut column.source, source) != ValueSource::Plain {
+            // A partition's default replaces the inherited one.
+            let is_partition = self.edit_table(key, USE_COLLECTION_API)?.partition_of.is_some();
+            let column = self.edit_column(key, name)?;
+            if std::mem::replace(&mut column.source, source) != ValueSource::Plain && !is_partition
+            {
                 let message = format!("multiple default values specified for column \"{name}\"");
                 return Err(start.locate(SqlError::new(sqlstate::SYNTAX_ERROR, message)));
             }
@@ -414,9 +442,7 @@ impl DefinitionReader {
         let is_optional = cursor.eat("if exists");
         let is_only = cursor.is_at("only");
         let key = cursor.read_table()?;
-        let partitioning =
-            self.model.tables().get(&key).and_then(|table| table.partitioning.as_ref());
-        let excludes_partitions = is_only && partitioning.is_some_and(|it| !it.bounds.is_empty());
+        let excludes_partitions = is_only && !self.model.list_partitions(&key).is_empty();
         if excludes_partitions && TRIGGER_SWITCHES.iter().any(|switch| cursor.is_at(switch)) {
             return Err(refuse("switching a trigger without its partitions", "Remove ONLY."));
         }
@@ -525,8 +551,11 @@ impl DefinitionReader {
                 self.fail_unless(is_optional, report_duplicate_column(&name, key))
             }
             Some("drop constraint") => self.drop_constraint(cursor, key),
-            Some("drop") => self.drop_column(cursor, key),
+            Some("drop") => self.apply_with_partitions(cursor, key, Self::drop_column),
             Some("alter") if cursor.is_at("constraint") => self.alter_constraint(cursor, key),
+            Some("alter") if changes_type(*cursor) => {
+                self.apply_with_partitions(cursor, key, Self::alter_column)
+            }
             Some("alter") => self.alter_column(cursor, key),
             Some(_) => self.validate_constraint(cursor, key),
             None if cursor.is_at("rename constraint") => {
@@ -535,7 +564,7 @@ impl DefinitionReader {
             }
             None if cursor.is_at("rename") && !cursor.is_at("rename to") => {
                 cursor.expect("rename")?;
-                self.rename_column(cursor, key)
+                self.apply_with_partitions(cursor, key, Self::rename_column)
             }
             None => match (cursor.is_at("set schema"), read_new_key(cursor, key)?) {
                 (true, Some(to)) if to == *key => Ok(()),
@@ -694,6 +723,12 @@ impl DefinitionReader {
         self.is_stale = true;
         Ok(())
     }
+}
+
+/// Whether what follows `ALTER` changes the type of a column.
+fn changes_type(mut cursor: StatementCursor<'_>) -> bool {
+    cursor.eat("column");
+    cursor.read_name().is_ok() && (cursor.is_at("type") || cursor.is_at("set data type"))
 }
 
 fn report_duplicate_column(name: &str, table: &FullName) -> SqlError {

@@ -99,6 +99,13 @@ impl DefinitionReader {
             let message = format!("\"{from}\" is not an existing enum label");
             return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
         };
+        let mut users = self.model.list_type_users(key).into_iter();
+        if users.any(|(_, table)| table.is_partitioned_by(key)) {
+            return Err(refuse(
+                "renaming a label of a partition key",
+                "Add the new label and its partition, and update the rows.",
+            ));
+        }
         if self.model.is_stored_in_composite(key) {
             let what = "renaming a label that a column of a composite type can contain";
             return Err(refuse(what, "Add the new label, and update the rows."));

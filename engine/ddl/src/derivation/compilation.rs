@@ -12,7 +12,6 @@ use aerodb_proto::{
 use aerodb_sql::FullName;
 use aerodb_sql::base::SharedMap;
 
-use super::codec::encode_partitioning;
 use super::differences::{TableDifferences, has_same_code};
 use super::names::hash_bytes;
 use super::records::{describe_definitions, describe_native, extend_table, list_sequences};
@@ -162,10 +161,9 @@ fn describe_collection(
     })
 }
 
-/// What binding needs, and only a declaration records: the partitions, which statements can name,
-/// and the columns of a primary key that is stored as an index, which `GROUP BY` relies on.
+/// What binding needs, and only a declaration records: the columns of a primary key that is stored
+/// as an index, which `GROUP BY` relies on.
 fn describe_declared_parts(table: &ModelTable) -> Option<SqlTableDeclaration> {
-    let partitioning = table.partitioning.as_ref().map(encode_partitioning);
     let mut indexes = Vec::new();
     if let Some(index) = table.indexes.iter().find(|index| index.is_primary) {
         let keys = index
@@ -178,10 +176,10 @@ fn describe_declared_parts(table: &ModelTable) -> Option<SqlTableDeclaration> {
             ..SqlIndexDeclaration::default()
         });
     }
-    if partitioning.is_none() && indexes.is_empty() {
+    if indexes.is_empty() {
         return None;
     }
-    Some(SqlTableDeclaration { partitioning, indexes, ..SqlTableDeclaration::default() })
+    Some(SqlTableDeclaration { indexes, ..SqlTableDeclaration::default() })
 }
 
 /// Derives a collection's ID from a hash of its name. Numbering by position would shift IDs

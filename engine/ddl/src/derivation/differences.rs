@@ -53,6 +53,7 @@ impl<'m> TableDifferences<'m> {
             }
             if describe_primary_key(before, key) != describe_primary_key(after, key)
                 || before.name_collection(key) != after.name_collection(key)
+                || old.map(|it| it.is_partitioned()) != new.map(|it| it.is_partitioned())
             {
                 changed_primary_keys.insert(key);
             }
@@ -65,7 +66,12 @@ impl<'m> TableDifferences<'m> {
                     }
                 }
                 // A sequence is an ID counter only while one column uses it.
-                sequences.extend(table.columns.iter().filter_map(|it| it.source.sequence()));
+                // That of a partitioned table never is, however many partitions use it.
+                let inherited =
+                    model.find_parent(table).into_iter().flat_map(|(_, it)| &it.columns);
+                let inherited: Vec<_> = inherited.filter_map(|it| it.source.sequence()).collect();
+                let used = table.columns.iter().filter_map(|it| it.source.sequence());
+                sequences.extend(used.filter(|it| !inherited.contains(it)));
             }
         }
         // Next, add the tables that own an affected sequence.
@@ -111,6 +117,8 @@ pub(crate) fn is_local_change(before: &DefinitionModel, after: &DefinitionModel)
             && new.list_field_names().starts_with(&old.list_field_names())
             && old.collection == new.collection
             && old.primary_key == new.primary_key
+            && old.partitioning == new.partitioning
+            && old.partition_of == new.partition_of
             && old.foreign_keys == new.foreign_keys
             && old.inexact_columns == new.inexact_columns
             && old.indexes.iter().filter(|index| index.is_unique).all(|index| {

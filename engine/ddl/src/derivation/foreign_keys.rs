@@ -41,7 +41,18 @@ pub(crate) fn is_service_key(key: &ForeignKey) -> bool {
 
 /// Whether a native reference checks the key.
 pub(crate) fn has_reference(model: &DefinitionModel, table: &ModelTable, key: &ForeignKey) -> bool {
-    is_key_to_id(model, key) && !stores_numbers(model, table, key)
+    is_key_to_id(model, key)
+        && !stores_numbers(model, table, key)
+        && !compares_columns(model, table, key)
+}
+
+/// Whether `key` is one of a single partition, whose columns must be stored as in its parent.
+pub(super) fn compares_columns(
+    model: &DefinitionModel,
+    table: &ModelTable,
+    key: &ForeignKey,
+) -> bool {
+    model.is_partition_key(table, key) && model.tables().contains_key(&key.table)
 }
 
 /// Whether `aerodb.stored_as` makes a column of `key` store JSON numbers instead of document IDs.
@@ -55,14 +66,14 @@ pub(super) fn stores_numbers(
 }
 
 /// Whether the key references the document ID of a table, a native collection or a user.
-/// The key of a partition compares columns instead, because a reference covers every row.
+/// A key of a shared partition, or to a partitioned table, compares columns instead.
 pub(crate) fn is_key_to_id(model: &DefinitionModel, key: &ForeignKey) -> bool {
     !is_service_key(key)
         && key.partition.is_none()
         && model
             .tables()
             .get(&key.table)
-            .is_none_or(|target| key.references_id(&target.primary_key))
+            .is_none_or(|target| key.references_id(&target.primary_key) && !target.is_partitioned())
 }
 
 fn list_referenced<'k>(key: &'k ForeignKey, target: &'k ModelTable) -> &'k [String] {
@@ -128,8 +139,11 @@ pub(crate) fn render_violation(
 ) -> String {
     let mut present = Vec::new();
     if let (Some(partitioning), Some(partition)) = (&table.partitioning, &key.partition) {
-        let partition = FullName::new(&partition.schema, &partition.name);
-        present.push(format!("({})", partitioning.render_membership(&partition)));
+        let bounds = &partitioning.shared_bounds;
+        let bound = bounds.get(&FullName::new(&partition.schema, &partition.name));
+        present.extend(
+            bound.map(|it| format!("({})", partitioning.render_membership(it, bounds.values()))),
+        );
     }
     let mut equal = Vec::new();
     for (column, referenced) in key.columns.iter().zip(&key.referenced) {

@@ -284,7 +284,8 @@ fn list_excess_references(model: &DefinitionModel) -> BTreeMap<FullName, Vec<Pla
         return excess_references;
     }
     let mut counts = BTreeMap::<&FullName, usize>::new();
-    for (key, table) in model.tables() {
+    // Partitions repeat the keys of their parent.
+    for (key, table) in model.tables().iter().filter(|(_, it)| it.partition_of.is_none()) {
         let distinct = list_distinct_keys(model, table).into_iter();
         for foreign_key in distinct.filter(|it| foreign_keys::has_reference(model, table, it)) {
             let count = counts.entry(&foreign_key.table).or_default();

@@ -12,12 +12,12 @@ use aerodb_sql::FullName;
 use aerodb_sql::base::sqlstate;
 use serde_json::{Map, json};
 
-use super::foreign_keys::{is_service_key, stores_numbers};
+use super::foreign_keys::{compares_columns, is_service_key, stores_numbers};
 use super::index_forms::{note_unused, request_forms};
 use super::role_access::{add_grants, exclude_custom_roles};
 use super::row_constraints::{adapt_constraints, lacks_native_form};
 use super::search_indexes::add_search_indexes;
-use crate::model::grants::GrantObject;
+use crate::model::grants::{GrantObject, GrantSet};
 use crate::model::plan::PlanNote;
 use crate::model::table_parts::{ForeignKey, ROW_OPERATIONS};
 use crate::model::{DefinitionModel, ModelColumn, ModelTable, TableDeclaration, is_key};
@@ -114,7 +114,13 @@ fn add_policies(
 
 /// The layout of a table, of a native collection or of `storage.objects`.
 pub(super) fn find_layout(model: &DefinitionModel, key: &FullName) -> Option<Arc<TableLayout>> {
-    let table = model.tables().get(key).cloned().or_else(|| declare_implicit(model, key))?;
+    let mut table = model.tables().get(key).cloned().or_else(|| declare_implicit(model, key))?;
+    // A partition lacks its parent's policies, so clients must reach it through the parent.
+    if table.partition_of.is_some() {
+        table.grants = GrantSet::default();
+        table.policies.clear();
+        table.has_row_security = true;
+    }
     let mut layout = TableLayout::new(model, key, table.clone());
     for foreign_key in list_distinct_keys(model, &table) {
         if !is_service_key(foreign_key) && !needs_lookup(model, &table, foreign_key) {
@@ -157,7 +163,10 @@ fn describe_documents(table: &TableLayout) -> String {
 /// Whether `key` cannot be a native reference, because it does not point to a document ID or is
 /// stored as a number. SQL then enforces it by searching for the referencing rows.
 fn needs_lookup(model: &DefinitionModel, table: &ModelTable, key: &ForeignKey) -> bool {
-    key.partition.is_some() || is_sql_key(model, key) || stores_numbers(model, table, key)
+    key.partition.is_some()
+        || is_sql_key(model, key)
+        || stores_numbers(model, table, key)
+        || compares_columns(model, table, key)
 }
 
 /// The declared indexes, followed by those that foreign keys need.

@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use aerodb_engine::sql::StoredTrigger;
 use aerodb_proto::{
     SqlCheck, SqlColumn, SqlColumnSource, SqlCompositeType, SqlDeferral, SqlDefinitions, SqlDomain,
-    SqlDomainColumn, SqlEnum, SqlImpliedKey, SqlSchemaUsage, SqlSequence, SqlTableSchema,
+    SqlDomainColumn, SqlEnum, SqlImpliedKey, SqlPartitionLink, SqlPartitioning, SqlSchemaUsage,
+    SqlSequence, SqlTableSchema,
 };
 use aerodb_sql::FullName;
 use aerodb_sql::catalog::names::{apply_edits, list_row_references};
 
-use super::codec::encode_table;
+use super::codec::{encode_link, encode_partitioning, encode_table};
 use super::differences::list_triggers;
 use super::foreign_keys::{describe_foreign_key, has_reference, list_referrers};
 use crate::model::grants::GrantObject;
@@ -21,6 +22,7 @@ use crate::model::names::free_name;
 use crate::model::roles::SERVICE_ROLE;
 use crate::model::table_parts::{ConstraintTiming, IntegerForm, ROW_OPERATIONS};
 use crate::model::{DefinitionModel, ModelColumn, ModelFunction, ModelTable, ValueSource};
+use crate::rendering::partitions::split_list;
 use crate::rendering::{quote_always, render_next_value, render_type};
 use crate::translation::references::has_integer_ids;
 
@@ -152,7 +154,11 @@ pub(crate) fn is_id_counter(model: &DefinitionModel, key: &FullName) -> bool {
         let columns = model.list_sequence_users(key).into_iter().flat_map(|(_, it)| &it.columns);
         columns.filter(|column| column.source.sequence() == Some(key)).count()
     };
-    can_count_ids(model, key) && count_uses() == 1
+    // Each partition would have its own counter.
+    let owner = model.sequences().get(key).and_then(|it| model.tables().get(&it.owner.as_ref()?.0));
+    can_count_ids(model, key)
+        && !owner.is_some_and(|it| it.is_in_partition_tree())
+        && count_uses() == 1
 }
 
 /// Whether the sequence has default options and fills the integer primary key that owns it.
@@ -229,6 +235,16 @@ pub(super) fn extend_table(
         identities: Vec::new(),
         translation: None,
         access: None,
+        partitioning: table.partitioning.as_ref().filter(|_| table.is_partitioned()).map(|it| {
+            SqlPartitioning {
+                key_parts: split_list(&it.key).unwrap_or_default(),
+                ..encode_partitioning(it)
+            }
+        }),
+        partition_of: table.partition_of.as_ref().map(|it| SqlPartitionLink {
+            collection: model.name_collection(&it.parent),
+            ..encode_link(it)
+        }),
     }
 }
 

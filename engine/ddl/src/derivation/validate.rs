@@ -65,7 +65,6 @@ pub(crate) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlR
         }
     }
     check_collations(table)?;
-    table.check_partitions()?;
     check_foreign_keys(model, table)
 }
 
@@ -200,8 +199,8 @@ pub(crate) fn bind_expressions(
             bind(format!("index {}", index.name), format!("select ({expression}) from {name}"))?;
         }
     }
+    super::partitions::check_bounds(compiled, key, table)?;
     if table.origin.is_some() {
-        super::partitions::check_new_bounds(compiled, key, table)?;
         refuse_whole_rows(key, table)?;
     }
     Ok(())

@@ -36,6 +36,10 @@ pub(super) fn diff_columns(
     new: &ModelTable,
 ) -> ColumnDiff {
     let mut diff = ColumnDiff::default();
+    // The statements for its parent change the columns of a partition.
+    if old.partition_of.is_some() && old.partition_of == new.partition_of {
+        return diff;
+    }
     let new_key = render_primary_key(new);
     diff.changes_key = render_primary_key(old) != new_key;
     if diff.changes_key && !old.primary_key.is_empty() {

@@ -86,7 +86,7 @@ pub(crate) fn render_app_comments(
 /// Whether `key` is a partition and a column of any table changes its type, which can remove the
 /// comments of the partition's indexes and constraints.
 fn may_lose_comments(old: &DefinitionModel, new: &DefinitionModel, key: &FullName) -> bool {
-    let is_partition = new.tables().values().any(|table| table.has_partition(key));
+    let is_partition = new.tables().get(key).is_some_and(|table| table.partition_of.is_some());
     is_partition
         && new.tables().iter().any(|(name, table)| {
             table.columns.iter().any(|column| {

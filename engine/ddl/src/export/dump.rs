@@ -125,7 +125,9 @@ pub fn plan_dump(
                 && model.service_policies.contains_key(&object.key))
         {
             statements.push(super::platform::render_for_service_table(&object));
-        } else if object.kind == ObjectKind::ForeignKey {
+        } else if object.kind == ObjectKind::ForeignKey
+            && !model.tables().get(&object.key).is_some_and(|it| it.is_partitioned())
+        {
             // Writes that skip triggers can leave a row without its parent.
             let (table, name) = (quote_key(&object.key), quote_name(&object.detail));
             statements.push(format!("{} not valid", object.create[0]));
@@ -158,7 +160,9 @@ pub fn plan_dump(
 }
 
 fn add_data_sources(model: &DefinitionModel, plan: &mut DumpPlan) {
-    let tables = model.tables().keys().filter(|key| !model.views().contains_key(key));
+    // Partitions have the rows of their parent.
+    let tables = model.tables().iter().filter(|(_, table)| !table.is_partitioned());
+    let tables = tables.map(|(key, _)| key).filter(|key| !model.views().contains_key(key));
     plan.tables.extend(tables.map(|key| DumpedTable {
         collection: model.name_collection(key),
         name: quote_key(key),
@@ -333,7 +337,8 @@ fn list_lost_settings(model: &DefinitionModel) -> Vec<String> {
     omissions
 }
 
-/// A partitioned table becomes an ordinary one, whose foreign keys would apply to all of its rows.
+/// A table with shared partitions becomes an ordinary one, whose foreign keys would apply to all of
+/// its rows.
 fn list_partition_keys(model: &DefinitionModel) -> Vec<String> {
     let mut omissions = Vec::new();
     for key in model.tables().values().flat_map(|table| &table.foreign_keys) {

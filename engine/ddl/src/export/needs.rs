@@ -164,6 +164,8 @@ fn add_table_needs(table: &ModelTable, object: &mut SchemaObject) {
     let needs = &mut object.needs;
     match object.kind {
         ObjectKind::Table => {
+            // Its defaults can use the sequence of its parent's identity column.
+            needs.relations.extend(table.partition_of.iter().map(|link| link.parent.clone()));
             for column in &table.columns {
                 needs.relations.extend(column.column_type.named().cloned());
                 needs.relations.extend(column.source.sequence().cloned());

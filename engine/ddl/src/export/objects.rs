@@ -26,6 +26,7 @@ pub(super) enum ObjectKind {
     Type,
     Sequence,
     Table,
+    Partition,
     Function,
     View,
     SequenceOwner,
@@ -116,7 +117,7 @@ pub(super) fn list_objects(
         if !model.views().contains_key(key) {
             add_table(model, key, table, &mut objects);
         }
-        add_constraints(key, table, &mut objects);
+        add_constraints(model, key, table, &mut objects);
     }
     objects.extend(model.views().iter().map(|(key, view)| describe_view(model, key, view)));
     objects.extend(list_policies(model).map(|(key, policy)| describe_policy(&key, policy)));
@@ -267,11 +268,20 @@ fn add_table(
     let name = quote_key(key);
     let columns = table.columns.iter().map(|column| render_column(model, column));
     let elements: Vec<_> = columns.chain(render_primary_key(table)).collect();
+    let partitioning = table.partitioning.as_ref().filter(|_| table.is_partitioned());
+    let clause = partitioning.map(|it| it.render_clause()).unwrap_or_default();
     objects.push(SchemaObject::new(
         (ObjectKind::Table, key, ""),
-        format!("{}\n  {}\n)", render_table_head(key), elements.join(",\n  ")),
+        format!("{}\n  {}\n){clause}", render_table_head(key), elements.join(",\n  ")),
         format!("drop table {name}"),
     ));
+    if let Some(link) = &table.partition_of {
+        objects.push(SchemaObject::new(
+            (ObjectKind::Partition, key, ""),
+            crate::rendering::partitions::render_attachment(key, link),
+            format!("alter table {} detach partition {name}", quote_key(&link.parent)),
+        ));
+    }
     if table.has_row_security {
         objects.push(SchemaObject::new(
             (ObjectKind::RowSecurity, key, ""),
@@ -295,7 +305,14 @@ fn add_table(
     }
 }
 
-fn add_constraints(key: &FullName, table: &ModelTable, objects: &mut Vec<SchemaObject>) {
+fn add_constraints(
+    model: &DefinitionModel,
+    key: &FullName,
+    table: &ModelTable,
+    objects: &mut Vec<SchemaObject>,
+) {
+    // The statements of its parent give a partition the others.
+    let is_own = |name: &str| model.find_original(table, name).is_none();
     let name = quote_key(key);
     // In the order of `render_constraints`.
     let indexes = table.indexes.iter().filter(|index| index.is_constraint);
@@ -304,14 +321,16 @@ fn add_constraints(key: &FullName, table: &ModelTable, objects: &mut Vec<SchemaO
     let names = names.chain(table.checks.iter().map(|it| (ObjectKind::Constraint, &it.name)));
     let definitions = render_constraints(table).into_iter();
     let definitions = definitions.skip(usize::from(!table.primary_key.is_empty()));
-    for ((kind, constraint), definition) in names.zip(definitions) {
+    for ((kind, constraint), definition) in
+        names.zip(definitions).filter(|((_, name), _)| is_own(name))
+    {
         objects.push(SchemaObject::new(
             (kind, key, constraint),
             format!("alter table {name} add {definition}"),
             format!("alter table {name} drop constraint {}", quote_name(constraint)),
         ));
     }
-    for index in table.indexes.iter().filter(|index| !index.is_constraint) {
+    for index in table.indexes.iter().filter(|index| !index.is_constraint && is_own(&index.name)) {
         objects.push(SchemaObject::new(
             (ObjectKind::Index, key, &index.name),
             render_index(&remove_form_marks(index), &name),

@@ -144,15 +144,20 @@ impl MigrationPlanner<'_, '_> {
         let functions = catalog.functions();
         let written_by_functions: BTreeSet<_> =
             functions.flat_map(|it| &it.facts().writes).map(|it| &it.name).collect();
-        for key in model.tables().keys() {
+        for (key, table) in model.tables() {
             let collection = model.name_collection(key);
-            let is_direct = facts.writes.iter().any(|it| it.can_mean(&key.schema, &key.name));
+            let parent = table.partition_of.as_ref().map(|link| &link.parent);
+            let is_written =
+                |key: &FullName| facts.writes.iter().any(|it| it.can_mean(&key.schema, &key.name));
+            let is_direct = is_written(key) || parent.is_some_and(is_written);
             let is_target = target.as_ref() == Some(&collection);
             if is_target && is_insert && !facts.has(CodeFeature::InsertedQuery) {
                 // After `INSERT ... VALUES`, the table certainly has rows.
                 inputs.uncertain.remove(&collection);
                 inputs.populated.insert(collection);
-            } else if is_direct || written_by_functions.contains(&key.name) {
+            } else if is_direct
+                || parent.into_iter().chain([key]).any(|it| written_by_functions.contains(&it.name))
+            {
                 let was_empty = inputs.populated.insert(collection.clone());
                 let may_delete = is_direct && !is_insert && verb != Some("update");
                 // An empty table may have gained rows, or a populated one may have lost them.

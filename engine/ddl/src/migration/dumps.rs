@@ -250,7 +250,9 @@ pub(super) fn list_postponed_keys(
         if cursor.eat_any(&INSERT_VERBS).is_some()
             && let Ok(key) = cursor.read_key()
         {
-            inserts.entry(key).or_insert((at, at)).1 = at;
+            // A partition's keys come and go with those of its parent.
+            let link = model.tables().get(&key).and_then(|it| it.partition_of.as_ref());
+            inserts.entry(link.map_or(key, |it| it.parent.clone())).or_insert((at, at)).1 = at;
         }
     }
     let mut drops = Vec::new();

@@ -41,8 +41,9 @@ impl LockStatement {
 
 /// The tables that store the rows of a table, partition or view.
 fn list_base_tables(derivation: &CatalogDerivation, key: &FullName) -> BTreeSet<FullName> {
-    if let Some((parent, _)) = derivation.model.find_partitioned(key) {
-        return BTreeSet::from([parent.clone()]);
+    let partitions = derivation.model.list_partitions(key);
+    if !partitions.is_empty() {
+        return partitions.into_iter().map(|(key, _)| key).chain([key]).cloned().collect();
     }
     let catalog = derivation.compiled.catalog();
     let mut facts = CodeFacts::default();

@@ -22,6 +22,7 @@ mod integer_keys;
 pub(crate) mod joined;
 mod key_changes;
 mod locks;
+mod partitions;
 mod pending;
 mod reloads;
 pub(crate) mod restore_checks;
@@ -37,7 +38,7 @@ mod truncation;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use aerodb_proto::SqlNotice;
+use aerodb_proto::{SqlNotice, SqlTableSchema};
 use aerodb_sql::{FullName, SourcePosition, SqlResult, TriggerMode};
 use serde::{Deserialize, Serialize};
 
@@ -159,7 +160,7 @@ pub enum StepAction {
         tables: Vec<String>,
         /// The collections that store them.
         collections: Vec<String>,
-        /// The quoted names of partitions whose parents keep their other rows.
+        /// Set only in an unfinished migration of feature level 11, whose step is refused.
         partitions: Vec<String>,
     },
     /// Fails if there is such a row.
@@ -204,6 +205,14 @@ pub struct TemporaryColumn {
     /// The column that the values are leaving. Writes that leave a value in it are refused, because
     /// the move would overwrite or miss them.
     pub vacated: String,
+}
+
+impl TemporaryColumn {
+    /// Whether the table `record` in `collection` gets the column, as partitions do with their parent.
+    pub fn belongs_to(&self, collection: &str, record: &SqlTableSchema) -> bool {
+        self.collection == collection
+            || record.partition_of.as_ref().is_some_and(|it| it.collection == self.collection)
+    }
 }
 
 /// The steps of a script.
@@ -540,6 +549,7 @@ impl MigrationPlanner<'_, '_> {
                 names.insert(change.name.clone());
             }
         }
+        self.track_attached_rows(plan);
         let mut changes = plan.collections.iter();
         self.awaits_builds =
             changes.any(|it| it.adds_constraint() && self.inputs.populated.contains(&it.name));
@@ -617,6 +627,10 @@ impl MigrationPlanner<'_, '_> {
                     "ALTER TABLE" | "CREATE INDEX" => {
                         // An earlier statement may have given the rows another name.
                         has_renames || self.can_change_populated_table(statement.text)
+                    }
+                    // The default partition must have no rows for a new one.
+                    command if command.starts_with("CREATE") => {
+                        partitions::creates_partition(statement.text)
                     }
                     command => command.starts_with("DROP") || command.starts_with("ALTER"),
                 } && !["POLICY", "TRIGGER"].iter().any(|it| statement.command.ends_with(it));

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::{CollectionSet, PlacedStatement};
 use crate::commands::reader::DefinitionReader;
 use crate::derivation::ModelCompilation;
+use crate::derivation::partitions::list_partition_checks;
 use crate::model::ModelTable;
 use crate::planning::StoredCatalog;
 use crate::planning::stored_state::StoredState;
@@ -51,7 +52,9 @@ impl PendingDefinitions {
                 previous.tables().get(key).is_some_and(|previous| may_change_keys(previous, table))
                     && populated.contains(&table.name_collection(key))
             });
-        let may_rewrite = has_new_keys || may_change_rows(&old, &mut reader, populated);
+        let may_rewrite = has_new_keys
+            || !list_partition_checks(&previous, &reader.model).is_empty()
+            || may_change_rows(&old, &mut reader, populated);
         self.draft = Some(SchemaDraft { reader, applied_count: self.statements.len() });
         may_rewrite
     }

@@ -8,8 +8,10 @@
 //!
 //! Renaming or dropping a column rewrites no rows; see `planning::column_edits`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use aerodb_engine::sql::CONVERTED_COLUMN;
-use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlTableSchema};
+use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlForeignKey, SqlTableSchema};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{apply_edits, list_row_references};
 use aerodb_sql::{FullName, SourcePosition, SqlError, SqlResult, SqlState};
@@ -21,12 +23,15 @@ use super::{
 };
 use crate::commands::type_changes::LabelRename;
 use crate::derivation::foreign_keys::render_violation;
+use crate::derivation::partitions::list_partition_checks;
 use crate::derivation::records::describe_table;
 use crate::derivation::row_constraints::list_conflicts;
 use crate::model::column_edits::ColumnEdit;
 use crate::model::{DefinitionModel, ModelTable};
 use crate::planning::column_edits::{follow_column, reads_column};
-use crate::planning::rewrites::{changes_id_counter, list_new_keys, recollates_constraint};
+use crate::planning::rewrites::{
+    changes_id_counter, keeps_ids, list_new_keys, recollates_constraint,
+};
 use crate::planning::stored_state::StoredState;
 use crate::rendering::{quote_always, quote_key};
 use crate::syntax::cursor::StatementCursor;
@@ -102,7 +107,7 @@ impl TableState {
     }
 
     /// Stores each row again, which computes its generated columns.
-    fn recompute_rows(&self) -> StepAction {
+    pub(super) fn recompute_rows(&self) -> StepAction {
         let is_computed = |column: &&SqlColumn| {
             matches!(column.source(), SqlColumnSource::Identity | SqlColumnSource::Generated)
         };
@@ -213,6 +218,27 @@ impl TableState {
         actions
     }
 
+    fn verify_key(&self, key: &SqlForeignKey) -> Option<StepAction> {
+        let declared = self.table.foreign_keys.iter().find(|it| it.name == key.name)?;
+        let message = format!("foreign key \"{}\" is violated by some row", key.name);
+        let filter =
+            render_violation(&self.table, key, &self.key.name, &quote_key(&declared.table));
+        Some(self.verify(filter, sqlstate::FOREIGN_KEY_VIOLATION, message))
+    }
+
+    /// Verifies the foreign keys that reference a partitioned table.
+    pub(super) fn verify_keys_to_partitioned(&self, model: &DefinitionModel) -> Vec<StepAction> {
+        let is_affected = |key: &&SqlForeignKey| {
+            model.find_stored_in(&key.collection).is_some_and(|(_, it)| it.is_partitioned())
+        };
+        self.record
+            .foreign_keys
+            .iter()
+            .filter(is_affected)
+            .filter_map(|key| self.verify_key(key))
+            .collect()
+    }
+
     /// Verifies the constraints that are new since `known`, the table's earlier state. Without one,
     /// verifies all constraints.
     pub(super) fn verify_constraints(&self, known: Option<&Self>) -> Vec<StepAction> {
@@ -220,7 +246,10 @@ impl TableState {
         for column in &self.record.columns {
             let name = &column.name;
             let is_known = known.and_then(|it| it.find_column(name)).is_some_and(|it| it.not_null);
-            if column.not_null && !is_known && !self.record.primary_key.contains(name) {
+            // The rows of partitions are not copied for a new primary key, which would find a null.
+            let is_copied =
+                self.record.primary_key.contains(name) && !self.table.is_in_partition_tree();
+            if column.not_null && !is_known && !is_copied {
                 let message = format!("column \"{name}\" contains null values");
                 let mut filter = format!("{} is null", quote_always(name));
                 // Once the column is `NOT NULL`, a stored `NULL` reads as the JSON value.
@@ -230,14 +259,8 @@ impl TableState {
                 actions.push(self.verify(filter, sqlstate::NOT_NULL_VIOLATION, message));
             }
         }
-        for key in list_new_keys(known.map(|it| &it.record), &self.record) {
-            let declared = self.table.foreign_keys.iter().find(|it| it.name == key.name);
-            let Some(declared) = declared else { continue };
-            let message = format!("foreign key \"{}\" is violated by some row", key.name);
-            let filter =
-                render_violation(&self.table, key, &self.key.name, &quote_key(&declared.table));
-            actions.push(self.verify(filter, sqlstate::FOREIGN_KEY_VIOLATION, message));
-        }
+        let keys = list_new_keys(known.map(|it| &it.record), &self.record);
+        actions.extend(keys.filter_map(|key| self.verify_key(key)));
         let conflicts =
             list_conflicts(&self.key, &self.table, &self.composites, known.map(|it| &it.table));
         for (sqlstate, message, filter) in conflicts {
@@ -271,7 +294,11 @@ pub(super) fn refuse_rewrite(reason: String, position: SourcePosition) -> SqlErr
 }
 
 /// Whether the steps of [`MigrationPlanner::plan_rewrite`] can make the change.
-fn can_rewrite(old: &TableState, new: &TableState, conversion: Option<&ColumnConversion>) -> bool {
+pub(super) fn can_rewrite(
+    old: &TableState,
+    new: &TableState,
+    conversion: Option<&ColumnConversion>,
+) -> bool {
     // The steps match columns by name, so they would take a renamed column for an added one.
     if new.table.column_edits.iter().any(|edit| matches!(edit, ColumnEdit::Rename { .. })) {
         return false;
@@ -299,7 +326,8 @@ fn can_rewrite(old: &TableState, new: &TableState, conversion: Option<&ColumnCon
                     && follow_column(&new.table.column_edits, &before.name).is_some()
             })
     };
-    old.record.primary_key == new.record.primary_key
+    keeps_ids(&old.record, &new.record)
+        && old.table.is_partitioned() == new.table.is_partitioned()
         && !changes_id_counter(&old.record, &new.record)
         && new.find_column(CONVERTED_COLUMN).is_none()
         && old.record.columns.iter().all(is_supported)
@@ -322,6 +350,17 @@ impl MigrationPlanner<'_, '_> {
             plan = self.plan(std::slice::from_ref(&statement))?;
         }
         let mut rewrites = self.list_rewrites(&plan);
+        // The steps for a partitioned table cover its partitions.
+        let changes = plan.collections.iter();
+        let parents: BTreeMap<_, _> = changes
+            .filter_map(|it| {
+                Some((&it.name, &it.table.as_ref()?.partition_of.as_ref()?.collection))
+            })
+            .collect();
+        let rewritten: BTreeSet<_> = rewrites.iter().map(|(name, _)| name.clone()).collect();
+        rewrites.retain(|(name, _)| {
+            parents.get(name).is_none_or(|parent| !rewritten.contains(*parent))
+        });
         let Some((collection, _)) = rewrites.pop() else {
             return self.push_plan(vec![statement], &plan);
         };
@@ -337,6 +376,15 @@ impl MigrationPlanner<'_, '_> {
             let changes = plan.collections.iter().filter(|it| it.requires_empty.is_some());
             let collections = changes.map(|change| &change.name);
             for action in list_domain_actions(text, collections, model, &reader.model) {
+                self.push(position, action);
+            }
+            return self.commit(&plan);
+        }
+        let rewritten: Vec<_> = rewritten.iter().map(String::as_str).collect();
+        if let Some(actions) =
+            self.list_partition_actions(&text, [model, &reader.model], &rewritten)?
+        {
+            for action in actions {
                 self.push(position, action);
             }
             return self.commit(&plan);
@@ -358,6 +406,7 @@ impl MigrationPlanner<'_, '_> {
         // The remaining strategies work only if no second table needs a rewrite.
         if rewrites.is_empty()
             && let Some((old, new)) = &states
+            && !new.table.is_in_partition_tree()
         {
             let change =
                 KeyChange { old, new, model: &reader.model, conversion: conversion.as_ref() };
@@ -366,7 +415,9 @@ impl MigrationPlanner<'_, '_> {
             }
         }
         let is_recreated = plan.collections.iter().any(|it| it.is_recreated);
-        let is_possible = rewrites.is_empty() && !is_recreated;
+        // Only `list_partition_actions` verifies bounds.
+        let changes_partitions = !list_partition_checks(model, &reader.model).is_empty();
+        let is_possible = rewrites.is_empty() && !is_recreated && !changes_partitions;
         let states =
             states.filter(|(old, new)| is_possible && can_rewrite(old, new, conversion.as_ref()));
         let mut key_checks = Vec::new();
@@ -389,7 +440,7 @@ impl MigrationPlanner<'_, '_> {
     }
 }
 
-fn define(text: Option<String>, temporary: Option<TemporaryColumn>) -> StepAction {
+pub(super) fn define(text: Option<String>, temporary: Option<TemporaryColumn>) -> StepAction {
     StepAction::Define { statements: text.into_iter().collect(), is_rewrite: true, temporary }
 }
 

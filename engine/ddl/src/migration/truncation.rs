@@ -24,9 +24,20 @@ const ALTERNATIVE: &str = "Use DELETE.";
 
 /// The other tables that have a foreign key to the table `key`.
 fn list_referencing<'m>(model: &'m DefinitionModel, key: &FullName) -> Vec<&'m FullName> {
-    let others = model.tables().iter().filter(|(other, _)| *other != key);
-    let found = others.filter(|(_, table)| table.foreign_keys.iter().any(|it| it.table == *key));
-    found.map(|(other, _)| other).collect()
+    // The rows of a partition are also those of its parent, which stands for the keys of all.
+    let parent = model.tables().get(key).and_then(|it| model.find_parent(it)).map(|(key, _)| key);
+    let partitions = model.list_partitions(key).into_iter().map(|(key, _)| key);
+    let targets = partitions.chain(parent).chain([key]);
+    let mut found: Vec<_> = targets.flat_map(|target| model.list_referencing(target)).collect();
+    let keys: BTreeSet<_> = found.iter().map(|(key, _)| *key).collect();
+    found.retain(|(other, table)| {
+        *other != key
+            && table
+                .partition_of
+                .as_ref()
+                .is_none_or(|it| !keys.contains(&it.parent) && it.parent != *key)
+    });
+    found.into_iter().map(|(other, _)| other).collect()
 }
 
 /// A parsed `TRUNCATE` statement.
@@ -147,17 +158,8 @@ impl MigrationPlanner<'_, '_> {
         model: &DefinitionModel,
         statement: &ScriptStatement<'_>,
     ) -> SqlResult<()> {
-        let TruncateStatement { mut tables, restarts_identity } =
+        let TruncateStatement { tables, restarts_identity } =
             read_truncation(model, statement.text)?;
-        let mut partitions = Vec::new();
-        for partition in tables.clone() {
-            let Some(parent) = model.find_parent(&partition) else { continue };
-            tables.retain(|key| *key != partition);
-            if !tables.contains(&parent) {
-                self.prepare_partition_truncation(model, &parent)?;
-                partitions.push(partition);
-            }
-        }
         tables.iter().try_for_each(|key| self.catalog.author.require_owner(model, key))?;
         for key in &tables {
             let table = self.require_truncatable(model, key)?;
@@ -170,36 +172,22 @@ impl MigrationPlanner<'_, '_> {
                 }
                 // The table is not certainly empty afterwards, because clients can insert rows.
                 self.inputs.uncertain.insert(collection);
+                let parent = model.find_parent(table).into_iter();
+                for (related, _) in parent.chain(model.list_partitions(key)) {
+                    self.inputs.uncertain.insert(model.name_collection(related));
+                }
             }
         }
         let action = StepAction::Truncate {
             tables: tables.iter().map(quote_key).collect(),
             collections: tables.iter().map(|key| model.name_collection(key)).collect(),
-            partitions: partitions.iter().map(quote_key).collect(),
+            partitions: Vec::new(),
         };
         self.push(statement.position, action);
         if restarts_identity {
             for key in &tables {
                 self.restart_sequences(model, key, statement.position);
             }
-        }
-        Ok(())
-    }
-
-    /// Checks that one partition of `parent` can be emptied, as `pg_restore --jobs` requests, and
-    /// records that `parent` may then have no rows.
-    fn prepare_partition_truncation(
-        &mut self,
-        model: &DefinitionModel,
-        parent: &FullName,
-    ) -> SqlResult<()> {
-        self.catalog.author.require_owner(model, parent)?;
-        if !model.list_referencing(parent).is_empty() {
-            return Err(refuse("truncating a partition of a referenced table", ALTERNATIVE));
-        }
-        let collection = model.name_collection(parent);
-        if self.inputs.populated.contains(&collection) {
-            self.inputs.uncertain.insert(collection);
         }
         Ok(())
     }

@@ -23,7 +23,9 @@ const SEQUENCE_WORDS: [&str; 4] = ["currval", "nextval", "regclass", "setval"];
 enum IndexedName {
     Collection(String),
     Index(FullName),
-    Partition(FullName),
+    SharedPartition(FullName),
+    /// The table of which it is a partition.
+    Parent(FullName),
     /// The target of a foreign key.
     ReferencedTable(FullName),
     /// The `creation_order` of its latest foreign key.
@@ -42,7 +44,8 @@ fn list_table_names(key: &FullName, table: &ModelTable) -> BTreeSet<IndexedName>
     let mut names = BTreeSet::from([IndexedName::Collection(table.name_collection(key))]);
     let indexes = table.indexes.iter().map(|index| &index.name).chain([&table.primary_key_name]);
     names.extend(indexes.map(|name| IndexedName::Index(FullName::new(&key.schema, name))));
-    names.extend(table.list_partitions().cloned().map(IndexedName::Partition));
+    names.extend(table.list_shared_partitions().cloned().map(IndexedName::SharedPartition));
+    names.extend(table.partition_of.iter().map(|it| IndexedName::Parent(it.parent.clone())));
     names
         .extend(table.foreign_keys.iter().map(|it| IndexedName::ReferencedTable(it.table.clone())));
     let latest_key = table.foreign_keys.iter().map(|it| it.creation_order).max();
@@ -173,20 +176,14 @@ impl DefinitionModel {
         Some(self.find_listed_table(IndexedName::Index(key.clone()))?.0)
     }
 
-    /// The table that has the partition `key`.
-    pub(crate) fn find_partitioned(&self, key: &FullName) -> Option<(&FullName, &ModelTable)> {
-        self.find_listed_table(IndexedName::Partition(key.clone()))
+    /// The shared table that has the partition `key`.
+    pub(crate) fn find_shared_table(&self, key: &FullName) -> Option<(&FullName, &ModelTable)> {
+        self.find_listed_table(IndexedName::SharedPartition(key.clone()))
     }
 
-    /// The partitions of all tables, ordered by name.
-    pub(crate) fn list_all_partitions(&self) -> Vec<FullName> {
-        let entries = self.read_index();
-        let start = (IndexedName::Partition(FullName::default()), FullName::default());
-        let partitions = entries.iter_from(&start).map_while(|((name, _), ())| match name {
-            IndexedName::Partition(key) => Some(key.clone()),
-            _ => None,
-        });
-        partitions.collect()
+    /// The partitions of `parent`, ordered by name.
+    pub(crate) fn list_partitions(&self, parent: &FullName) -> Vec<(&FullName, &ModelTable)> {
+        self.look_up(IndexedName::Parent(parent.clone()), self.tables())
     }
 
     /// The tables that have a foreign key to `target`.

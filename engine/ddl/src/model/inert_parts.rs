@@ -1,16 +1,13 @@
-//! *Inert parts*: extended statistics, and the indexes and policies of single partitions. They have
-//! no effect, so each consists only of two annotations for the system catalog. Its SQL is kept
-//! apart from its other properties, so that renames and drops can treat all kinds alike.
-
-use std::borrow::Cow;
+//! *Inert parts*: extended statistics, and the indexes and policies of shared partitions, which are
+//! only read to convert them. They have no effect, so each consists of two annotations for the
+//! system catalog. Its SQL is kept apart from its other properties, so that renames and drops can
+//! treat all kinds alike.
 
 use aerodb_sql::FullName;
 use aerodb_sql::catalog::names::quote_always;
 
-use super::table_parts::PolicyStatement;
 use super::{
-    AnnotationKind, DefinitionModel, IndexKey, ModelIndex, ModelTable, ObjectName, ObjectPart,
-    PartKind,
+    AnnotationKind, DefinitionModel, IndexKey, ModelIndex, ObjectName, ObjectPart, PartKind,
 };
 use crate::syntax::cursor::StatementCursor;
 use crate::syntax::tokens::tokenize;
@@ -57,17 +54,6 @@ pub(crate) fn identify_statistics(FullName { schema, name }: &FullName) -> Objec
 }
 
 impl InertPart {
-    pub(crate) fn from_index(index: &ModelIndex) -> Self {
-        let mut properties = vec![index.method.clone(), index.is_unique.to_string()];
-        let mut expressions = vec![index.condition.clone().unwrap_or_default()];
-        for key in &index.keys {
-            properties.extend([key.operator_class.clone(), key.is_descending.to_string()]);
-            expressions.push(encode_key(key));
-        }
-        expressions.extend(index.included.iter().map(|name| quote_always(name)));
-        Self { part: ObjectPart::new(PartKind::Index, &index.name), properties, expressions }
-    }
-
     fn to_index(&self) -> Option<ModelIndex> {
         let [method, is_unique, key_options @ ..] = &self.properties[..] else { return None };
         let (condition, sources) = self.expressions.split_first()?;
@@ -91,30 +77,6 @@ impl InertPart {
         })
     }
 
-    pub(crate) fn from_policy(policy: &PolicyStatement) -> Self {
-        let mut properties = vec![policy.operation.clone(), policy.restrictive.to_string()];
-        properties.extend_from_slice(&policy.roles);
-        let expressions = vec![
-            policy.using.clone().unwrap_or_default(),
-            policy.check.clone().unwrap_or_default(),
-        ];
-        Self { part: ObjectPart::new(PartKind::Policy, &policy.name), properties, expressions }
-    }
-
-    fn to_policy(&self) -> Option<PolicyStatement> {
-        let [operation, is_restrictive, roles @ ..] = &self.properties[..] else { return None };
-        let [using, check] = &self.expressions[..] else { return None };
-        Some(PolicyStatement {
-            name: self.part.name.clone(),
-            operation: operation.clone(),
-            restrictive: is_restrictive == "true",
-            roles: roles.to_vec(),
-            using: decode_clause(using),
-            check: decode_clause(check),
-            ..PolicyStatement::default()
-        })
-    }
-
     pub(crate) fn from_statistics(statistics: &ExtendedStatistics) -> Self {
         let ExtendedStatistics { key, kinds, targets } = statistics;
         let mut properties = vec![key.schema.clone(), key.name.clone()];
@@ -130,11 +92,6 @@ impl InertPart {
             kinds: kinds.to_vec(),
             targets: self.expressions.iter().map(|source| decode_key(source)).collect(),
         })
-    }
-
-    /// Whether the two differ only in their names.
-    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
-        self.properties == other.properties && self.expressions == other.expressions
     }
 }
 
@@ -177,18 +134,6 @@ impl DefinitionModel {
         self.decode_inert_parts(relation, PartKind::Statistics, InertPart::to_statistics)
     }
 
-    /// The policies of a table, or the inert ones of a partition.
-    pub(crate) fn list_reported_policies(&self, relation: &FullName) -> Cow<'_, [PolicyStatement]> {
-        match self.list_policies_on(relation) {
-            [] => Cow::Owned(self.decode_inert_parts(
-                relation,
-                PartKind::Policy,
-                InertPart::to_policy,
-            )),
-            enforced => Cow::Borrowed(enforced),
-        }
-    }
-
     /// The relations that have the inert `part`.
     pub(crate) fn list_holders(&self, part: &ObjectPart) -> Vec<FullName> {
         let holders = self.objects.iter().filter_map(|(object, identity)| {
@@ -199,23 +144,10 @@ impl DefinitionModel {
         holders.collect()
     }
 
-    /// The partition that has the inert index `key`, and that part of it.
-    pub(crate) fn find_inert_index(&self, key: &FullName) -> Option<(FullName, ObjectPart)> {
-        let part = ObjectPart::new(PartKind::Index, &key.name);
-        let partition = self.list_all_partitions().into_iter().find(|partition| {
-            let object = ObjectName::Relation(partition.clone());
-            partition.schema == key.schema
-                && self
-                    .objects
-                    .find_annotation(&object, &part, AnnotationKind::Properties)
-                    .is_some()
-        })?;
-        Some((partition, part))
-    }
-
-    /// The objects of a table and its partitions.
+    /// The objects of a table and its shared partitions.
     fn list_with_partitions(&self, table: &FullName) -> Vec<ObjectName> {
-        let partitions = self.tables().get(table).into_iter().flat_map(ModelTable::list_partitions);
+        let partitions =
+            self.tables().get(table).into_iter().flat_map(|it| it.list_shared_partitions());
         partitions.chain([table]).cloned().map(ObjectName::Relation).collect()
     }
 

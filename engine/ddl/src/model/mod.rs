@@ -167,6 +167,7 @@ pub struct TableDeclaration {
     pub(crate) indexes: Vec<ModelIndex>,
     pub(crate) checks: Vec<ModelCheck>,
     pub(crate) partitioning: Option<partitions::TablePartitioning>,
+    pub(crate) partition_of: Option<partitions::PartitionLink>,
     pub(crate) has_row_security: bool,
     /// Whether the table was added to the publication `supabase_realtime`.
     pub(crate) is_published: bool,
@@ -320,9 +321,8 @@ impl DefinitionModel {
             || self.views().contains_key(key)
             || self.sequences().contains_key(key)
             || self.is_native(key)
-            || self.find_partitioned(key).is_some()
+            || self.find_shared_table(key).is_some()
             || self.find_indexed_table(key).is_some()
-            || self.find_inert_index(key).is_some()
     }
 
     pub(crate) fn has_type(&self, key: &FullName) -> bool {

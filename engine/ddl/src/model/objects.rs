@@ -9,7 +9,7 @@ use super::extensions::DEFAULT_EXTENSIONS;
 use super::identities::{AnnotationKind, ObjectName, ObjectPart, PartKind};
 use super::publications::PUBLICATION;
 use super::table_parts::PolicyStatement;
-use super::{DefinitionModel, ModelObjects, ModelTable, is_key};
+use super::{DefinitionModel, ModelObjects, is_key};
 
 /// Supabase's tables on which an app can define triggers.
 const TRIGGER_TABLES: [(&str, &str); 5] = [
@@ -51,9 +51,10 @@ impl DefinitionModel {
         identities
     }
 
-    /// A table, with its partitions and the sequences that it owns.
+    /// A table, with its shared partitions and the sequences that it owns.
     pub(crate) fn list_table_objects(&self, key: &FullName) -> Vec<ObjectName> {
-        let partitions = self.tables().get(key).into_iter().flat_map(ModelTable::list_partitions);
+        let partitions =
+            self.tables().get(key).into_iter().flat_map(|it| it.list_shared_partitions());
         let sequences = self.list_owned_sequences(Some(key)).into_iter().map(|(name, _)| name);
         let keys = [key].into_iter().chain(partitions).chain(sequences);
         keys.cloned().map(ObjectName::Relation).collect()
@@ -219,10 +220,12 @@ impl DefinitionModel {
     }
 
     /// Whether a relation has *implied* columns and constraints, which the model does not list. A
-    /// partition has those of its parent, Supabase's tables have built-in ones, and a schemaless
-    /// table has those of its collection.
+    /// shared partition has those of its parent, Supabase's tables have built-in ones, and a
+    /// schemaless table has those of its collection.
     pub(crate) fn has_implied_parts(&self, key: &FullName) -> bool {
-        self.is_service_relation(key) || self.is_native(key) || self.find_partitioned(key).is_some()
+        self.is_service_relation(key)
+            || self.is_native(key)
+            || self.find_shared_table(key).is_some()
     }
 
     /// The implied parts of a relation that have comments. The others need no identities.
@@ -233,7 +236,7 @@ impl DefinitionModel {
         commented
             .filter(|part| match part.kind {
                 PartKind::Column | PartKind::Constraint => self.has_implied_parts(key),
-                PartKind::Index => self.has_inherited_index(key, &part.name),
+                PartKind::Index => self.find_shared_table(key).is_some(),
                 _ => false,
             })
             .cloned()

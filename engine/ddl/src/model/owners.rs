@@ -39,8 +39,7 @@ impl DefinitionModel {
             return BTreeMap::new();
         }
         let sequences = self.list_owned_sequences(None).into_iter().map(|(key, _)| key);
-        let relations =
-            sequences.chain(self.views().keys()).cloned().chain(self.list_all_partitions());
+        let relations = sequences.chain(self.views().keys()).cloned();
         let mut objects: Vec<_> = self.objects.list_global().into_iter().cloned().collect();
         objects.retain(
             |it| !matches!(it, ObjectName::Relation(key) if self.tables().contains_key(key)),

@@ -21,6 +21,7 @@ use crate::commands::reader::DefinitionReader;
 use crate::derivation::codec::encode_translation;
 use crate::derivation::foreign_keys::check_key_targets;
 use crate::derivation::owner_roles::check_owner_roles;
+use crate::derivation::partitions::{check_partitions, close_partitions, list_partition_checks};
 use crate::derivation::records::{describe_definitions, describe_native};
 use crate::derivation::row_constraints::list_triggered;
 use crate::derivation::service_policies::{render_bucket_function, render_channel_function};
@@ -64,11 +65,16 @@ pub(crate) fn plan_changes(
 ) -> Result<DefinitionPlan, DefinitionError> {
     let is_incremental = origins.is_none();
     choose_forms(&old.model, &mut reader.model, is_incremental);
+    close_partitions(&old.model, &mut reader.model);
+    let partition_checks = list_partition_checks(&old.model, &reader.model);
+    reader.revalidated.extend(partition_checks.keys().cloned());
     let mut wanted = describe_wanted(old, &mut reader)?;
     let derivation = wanted.derivation.clone();
     review_notes(old, &derivation, &mut reader)?;
     add_service_functions(&derivation, &mut wanted, &mut reader);
-    let unverified = add_row_constraints(old, &derivation, &mut wanted)?;
+    let mut unverified = add_row_constraints(old, &derivation, &mut wanted)?;
+    unverified
+        .extend(partition_checks.iter().map(|(key, check)| (key.clone(), check.describe(key))));
     let model = &reader.model;
     let no_origins = CollectionOrigins::new();
     let origins = origins.cloned().unwrap_or_else(|| list_renamed(old, model));
@@ -136,16 +142,10 @@ pub(crate) fn plan_changes(
         let change = unchanged(&table.name);
         collections.push(CollectionChange { before: Some(table), ..change });
     }
-    // An attachment, or a rename that has become a drop and a creation, must not lose rows.
+    // A rename that has become a drop and a creation must not lose rows.
     for change in collections.iter_mut().filter(|it| it.before.is_some()) {
         let name = change.stored_name();
         if reader.renamed_collections.iter().any(|it| it == name) && !is_kept(name) {
-            let mut partitions = reader.model.list_all_partitions().into_iter();
-            if partitions.any(|key| old.model.name_collection(&key) == name) {
-                change.requires_empty =
-                    Some(format!("table {name} must be empty to be attached; load it afterwards"));
-                continue;
-            }
             change.requires_empty = Some(format!(
                 "renaming table {name} requires it to be empty in a transaction that also drops a \
                  table of either name or rewrites its rows"
@@ -299,7 +299,10 @@ fn describe_wanted(
     } else {
         let mut changed = model.tables().list_changed(old.model.tables());
         changed.extend(&revalidated);
-        let referencing = changed.iter().flat_map(|key| model.list_referencing(key));
+        let referencing = changed
+            .iter()
+            .flat_map(|key| [model.list_referencing(key), model.list_partitions(key)])
+            .flatten();
         let existing = changed.iter().filter_map(|key| model.tables().get_key_value(key));
         BTreeMap::from_iter(existing.chain(referencing)).into_iter().collect()
     };
@@ -312,6 +315,7 @@ fn describe_wanted(
     }
     refuse_hidden_types(&reader.model)?;
     for (key, table) in checked {
+        check_partitions(&reader.model, key, table).map_err(attribute(table.origin))?;
         check_key_targets(&reader.model, key, table).map_err(attribute(table.origin))?;
     }
     reader.collect_routines();

@@ -171,6 +171,13 @@ fn sets_trigger_state(statement: &ScriptStatement<'_>) -> bool {
     cursor.read_table().is_ok() && cursor.eat_any(&["enable always", "enable replica"]).is_some()
 }
 
+fn attaches_partition(statement: &ScriptStatement<'_>) -> bool {
+    let tokens = tokenize(statement.text);
+    let mut cursor = StatementCursor::new(statement.text, &tokens);
+    cursor.eat_any(&["alter table if exists", "alter table", "alter index"]);
+    cursor.read_table().is_ok() && cursor.is_at("attach partition")
+}
+
 /// The phases in which statements are applied, in order. The sort is stable, so statements of one
 /// phase keep their order within a file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -183,6 +190,7 @@ enum LoadPhase {
     SequencesAndTypeChanges,
     TableChanges,
     SequenceChanges,
+    Attachments,
     RoutinesAndViews,
     PublicationsAndSchemaGrants,
     Other,
@@ -204,6 +212,8 @@ fn find_phase(statement: &ScriptStatement<'_>) -> LoadPhase {
         ("CREATE" | "DROP", "TABLE") => LoadPhase::Tables,
         ("CREATE" | "DROP", "SEQUENCE") => LoadPhase::SequencesAndTypeChanges,
         ("ALTER", "TABLE") if sets_trigger_state(statement) => LoadPhase::TriggerStates,
+        // Both tables have all their indexes by then, so none is copied twice.
+        ("ALTER", "TABLE" | "INDEX") if attaches_partition(statement) => LoadPhase::Attachments,
         (_, "TABLE" | "INDEX") => LoadPhase::TableChanges,
         (_, "SEQUENCE") => LoadPhase::SequenceChanges,
         ("CREATE" | "DROP", "FUNCTION" | "PROCEDURE" | "AGGREGATE" | "VIEW") => {

@@ -274,6 +274,12 @@ fn plan_replacement(
         if origin != FileOrigin::Project {
             reader.open_sequences = unstated_grants::list_generated_sequences(&statements);
         }
+        let shared = old
+            .model
+            .tables()
+            .iter()
+            .filter(|(_, it)| it.partitioning.is_some() && !it.is_partitioned());
+        reader.shared_tables = shared.map(|(key, _)| key.clone()).collect();
         // A revert must restore each key exactly as it was.
         if revert_origins.is_none() {
             for (key, table) in old.model.tables() {

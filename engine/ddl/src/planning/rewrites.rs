@@ -85,7 +85,9 @@ pub(super) fn describe_rewrite(
     rows: ExistingRows<'_>,
 ) -> Option<String> {
     const COPY: &str = "create a new table and copy the rows";
-    let (change, alternative) = if old.record.primary_key != new.record.primary_key {
+    let (change, alternative) = if old.table.is_partitioned() != new.table.is_partitioned() {
+        ("changing how rows are partitioned".to_owned(), COPY)
+    } else if !keeps_ids(old.record, new.record) || new.model.may_share_ids(old.table, new.table) {
         ("changing the primary key".to_owned(), COPY)
     } else if changes_id_counter(old.record, new.record) && !keeps_id_sequence(old, new, rows) {
         ("changing the sequence of the primary key".to_owned(), COPY)
@@ -121,6 +123,15 @@ pub(super) fn describe_rewrite(
          sql --batched`); otherwise {alternative}",
         describe_key(key)
     ))
+}
+
+/// Whether the rows can keep their IDs. An ID that was derived from several columns stays valid
+/// without them, and partitions rely on that instead of copying their rows.
+pub(crate) fn keeps_ids(old: &SqlTableSchema, new: &SqlTableSchema) -> bool {
+    let is_in_partition_tree = new.partitioning.is_some() || new.partition_of.is_some();
+    let adds_or_drops_key =
+        matches!((old.primary_key.len(), new.primary_key.len()), (0, 2..) | (2.., 0));
+    old.primary_key == new.primary_key || (is_in_partition_tree && adds_or_drops_key)
 }
 
 /// Whether the key keeps its sequence, which another column only starts or stops to use, as with

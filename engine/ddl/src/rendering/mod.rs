@@ -185,6 +185,18 @@ pub(crate) fn render_table_head(key: &FullName) -> String {
     format!("create table {} (", quote_key(key))
 }
 
+/// Whether an index enforces the primary key of `table`, although its definition does not call for
+/// that. Partitioned tables and partitions get such keys, and a detached table keeps its own.
+fn has_optional_key_index(model: &DefinitionModel, table: &ModelTable) -> bool {
+    table.indexes.iter().filter(|it| it.is_primary).any(|index| {
+        let names: Vec<_> = index.list_columns().collect();
+        let mut columns = names.iter().filter_map(|name| table.find_column(name));
+        index.timing == crate::model::table_parts::ConstraintTiming::Immediate
+            && !columns.any(|it| render_type(model.resolve_type(&it.column_type)) == "citext")
+            && !matches!(names[..], [only] if !crate::model::names::is_id_name(only))
+    })
+}
+
 /// A table with its sequences, indexes, privileges and policies.
 pub(crate) fn render_table(model: &DefinitionModel, key: &FullName, table: &ModelTable) -> String {
     let name = quote_key(key);
@@ -212,7 +224,7 @@ pub(crate) fn render_table(model: &DefinitionModel, key: &FullName, table: &Mode
     let mut clause = table.partitioning.as_ref().map(|it| it.render_clause()).unwrap_or_default();
     clause.extend(table.collection.as_deref().map(render_collection_clause));
     statements.push(format!("{}\n  {}\n){clause}", render_table_head(key), elements.join(",\n  ")));
-    statements.extend(table.partitioning.iter().flat_map(|it| it.render_partitions(&name)));
+    statements.extend(table.partitioning.iter().flat_map(|it| it.render_shared_partitions(&name)));
     for foreign_key in &table.foreign_keys {
         let Some(partition) = &foreign_key.partition else { continue };
         statements.push(format!(
@@ -222,6 +234,9 @@ pub(crate) fn render_table(model: &DefinitionModel, key: &FullName, table: &Mode
             render_foreign_key(foreign_key)
         ));
     }
+    if has_optional_key_index(model, table) {
+        statements.push(format!("alter table {name} set ({})", settings::INDEXED_KEY));
+    }
     statements.extend(ownerships);
     for column in &table.columns {
         if let Some(form) = model.find_stored_form(table, column) {
@@ -230,6 +245,8 @@ pub(crate) fn render_table(model: &DefinitionModel, key: &FullName, table: &Mode
     }
     let indexes = table.indexes.iter().filter(|index| !index.is_constraint);
     statements.extend(indexes.map(|index| render_index(index, &name)));
+    statements
+        .extend(table.partition_of.iter().map(|link| partitions::render_attachment(key, link)));
     statements.push(format!("revoke all on table {name} from public, anon, authenticated"));
     let mut defaults = [key.schema.as_str(), ""].into_iter().flat_map(|scope| {
         model.grants.list_recorded(GrantObject::future(FutureKind::Tables, scope))

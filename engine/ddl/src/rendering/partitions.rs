@@ -1,9 +1,9 @@
 //! Renders the partitions of a table as DDL, and their bounds as SQL conditions on a row.
 
-use aerodb_sql::{FullName, SqlResult, TablePartition};
+use aerodb_sql::{FullName, SharedPartition, SqlResult};
 
 use super::quote_key;
-use crate::model::partitions::{PartitionBound, TablePartitioning};
+use crate::model::partitions::{PartitionBound, PartitionLink, TablePartitioning};
 use crate::syntax::cursor::StatementCursor;
 use crate::syntax::tokens::tokenize;
 
@@ -29,52 +29,77 @@ fn render_below(keys: &[String], bound: &[String]) -> String {
     condition
 }
 
-impl PartitionBound {
-    /// Conditions on the partition key. A row belongs to the partition if it meets any of them.
-    pub(crate) fn render_tests(&self, key: &str) -> Vec<String> {
-        match self {
-            Self::Default => Vec::new(),
-            Self::Hash { modulus, remainder } => {
-                vec![format!("aerodb_guards.hash_remainder({modulus}, {key}) = {remainder}")]
+pub(crate) fn render_bound(bound: &PartitionBound) -> String {
+    match bound {
+        PartitionBound::Default => "default".to_owned(),
+        PartitionBound::List(values) => format!("for values in ({})", values.join(", ")),
+        PartitionBound::Range { from, to } => {
+            format!("for values from ({}) to ({})", from.join(", "), to.join(", "))
+        }
+        PartitionBound::Hash { modulus, remainder } => {
+            format!("for values with (modulus {modulus}, remainder {remainder})")
+        }
+    }
+}
+
+/// The statement that makes the table `key` a partition.
+pub(crate) fn render_attachment(key: &FullName, link: &PartitionLink) -> String {
+    format!(
+        "alter table {} attach partition {} {}",
+        quote_key(&link.parent),
+        quote_key(key),
+        render_bound(&link.bound)
+    )
+}
+
+/// Conditions on the partition key. A row belongs to the partition if it meets any of them.
+pub(crate) fn render_tests(bound: &PartitionBound, key: &str) -> Vec<String> {
+    match bound {
+        PartitionBound::Default => Vec::new(),
+        PartitionBound::Hash { modulus, remainder } => {
+            vec![format!("aerodb_guards.hash_remainder({modulus}, {key}) = {remainder}")]
+        }
+        PartitionBound::List(values) => {
+            let mut tests = vec![format!("({key}) in ({})", values.join(", "))];
+            if values.iter().any(|it| it.eq_ignore_ascii_case("null")) {
+                tests.push(format!("({key}) is null"));
             }
-            Self::List(values) => {
-                let mut tests = vec![format!("({key}) in ({})", values.join(", "))];
-                if values.iter().any(|it| it.eq_ignore_ascii_case("null")) {
-                    tests.push(format!("({key}) is null"));
-                }
-                tests
-            }
-            Self::Range { from, to } => {
-                let keys = split_list(key).unwrap_or_default();
-                let below_start = render_below(&keys, from);
-                let below_end = render_below(&keys, to);
-                vec![format!("{below_end} and not {below_start} and ({key}) is not null")]
-            }
+            tests
+        }
+        PartitionBound::Range { from, to } => {
+            let keys = split_list(key).unwrap_or_default();
+            let below_start = render_below(&keys, from);
+            let below_end = render_below(&keys, to);
+            vec![format!("{below_end} and not {below_start} and ({key}) is not null")]
         }
     }
 }
 
 impl TablePartitioning {
-    /// The condition for the rows of `partition`.
-    pub(crate) fn render_membership(&self, partition: &FullName) -> String {
+    /// The condition for the rows that `bound` accepts, among partitions with the bounds `all`. It
+    /// can be null instead of false.
+    pub(crate) fn render_membership<'b>(
+        &self,
+        bound: &PartitionBound,
+        all: impl Iterator<Item = &'b PartitionBound>,
+    ) -> String {
         let render = |bound: &PartitionBound| {
-            (*bound != PartitionBound::Default).then(|| bound.render_tests(&self.key).join(" or "))
+            (*bound != PartitionBound::Default).then(|| render_tests(bound, &self.key).join(" or "))
         };
-        self.bounds.get(partition).and_then(render).unwrap_or_else(|| {
-            TablePartition::render_default_condition(self.bounds.values().filter_map(render))
-        })
+        render(bound)
+            .unwrap_or_else(|| SharedPartition::render_default_condition(all.filter_map(render)))
     }
 
     /// The clause that follows the table's columns.
-    pub(super) fn render_clause(&self) -> String {
+    pub(crate) fn render_clause(&self) -> String {
         format!(" partition by {} ({})", self.method, self.key)
     }
 
-    /// The statements that create the partitions of the table `parent`.
-    pub(super) fn render_partitions(&self, parent: &str) -> Vec<String> {
+    /// The statements that create the partitions of the shared table `parent`.
+    pub(super) fn render_shared_partitions(&self, parent: &str) -> Vec<String> {
         let render = |(key, bound): (&FullName, &PartitionBound)| {
-            format!("create table {} partition of {parent} {}", quote_key(key), bound.render())
+            format!("create table {} partition of {parent} {}", quote_key(key), render_bound(bound))
         };
-        self.bounds.iter().map(render).collect()
+        self.shared_bounds.iter().map(render).collect()
     }
 }

@@ -8,6 +8,8 @@ use crate::model::DefinitionModel;
 
 /// The storage parameter that names the collection of a table.
 pub(crate) const COLLECTION: &str = "aerodb.collection";
+/// Says that an index enforces a primary key which could also determine the IDs of rows.
+pub(crate) const INDEXED_KEY: &str = "aerodb.indexed_key";
 pub(crate) const CLIENT_HISTORY: &str = "aerodb.client_history";
 /// Marks the ordinary table that stands for a temporary table of a migration.
 pub(crate) const TEMPORARY_MARK: &str = "aerodb.temporary";

@@ -78,7 +78,7 @@ fn count_rows(
     if relation.index.as_ref().is_some_and(|index| index.condition.is_none()) {
         relation = catalog.find_root(relation);
     }
-    if relation.is_system || relation.is_partition() || relation.is_temporary() {
+    if relation.is_system || relation.is_temporary() {
         return Ok(None);
     }
     let Some(table) = catalog.compiled.table(relation.schema(), relation.name()) else {

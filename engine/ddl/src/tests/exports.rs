@@ -152,17 +152,17 @@ fn a_dump_keeps_the_collations_of_columns() {
 }
 
 #[test]
-fn the_foreign_key_of_a_partition_is_reported() {
+fn the_foreign_key_of_a_partition_is_exported() {
     let (old, new) = build_catalogs(
         "create table payers (id int primary key);
          create table fees (day int, payer int) partition by range (day);
          create table early_fees partition of fees for values from (1) to (10)",
         "alter table early_fees add constraint early_payer foreign key (payer) references payers",
     );
-    let omissions = plan_dump(&new, &[]).unwrap().omissions;
-    for messages in [omissions, describe_remainder(&old, &new).unwrap()] {
-        assert!(messages.iter().any(|it| it.contains("early_payer")), "{messages:?}");
-    }
+    let dump = plan_dump(&new, &[]).unwrap();
+    assert!(dump.after_rows.contains("early_payer"), "{}", dump.after_rows);
+    let script = diff_catalogs(&old, &new).unwrap().script;
+    assert!(script.contains("early_payer"), "{script}");
 }
 
 #[test]

@@ -23,7 +23,7 @@ pub(crate) const REFERRERS_MAX: usize = 512;
 /// Whether a key references something other than a table's ID, so that only SQL can enforce it.
 pub(crate) fn is_sql_key(model: &DefinitionModel, key: &ForeignKey) -> bool {
     match model.tables().get(&key.table) {
-        Some(target) => !key.references_id(&target.primary_key),
+        Some(target) => !key.references_id(&target.primary_key) || target.is_partitioned(),
         None => model.is_native(&key.table) && !key.references_id(&["id".to_owned()]),
     }
 }

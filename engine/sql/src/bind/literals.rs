@@ -43,8 +43,8 @@ pub(crate) fn infer_literal_types(
         return None;
     }
     // `SafeParameters` has seen only the statement's own text. A view can expose `ctid` under
-    // another name, and a partition adds a condition.
-    if !binder.views.is_empty() || !binder.partition_parents.is_empty() {
+    // another name.
+    if !binder.views.is_empty() {
         return None;
     }
     if casts_to_dynamic(&output.plan) {

@@ -150,8 +150,6 @@ struct QueryBinder<'a> {
     nodes_max: usize,
     view: query::view::ViewContext<'a>,
     views: Vec<ViewUse>,
-    /// The tables whose partitions the statement names, which only their owners may do.
-    partition_parents: Vec<Arc<SqlTable>>,
     /// The schemas that qualify calls and need `USAGE`. Calls in views need none.
     called_schemas: Vec<String>,
     /// Set while a definition is bound only for its names.
@@ -245,7 +243,6 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
         buffer_count: binder.buffer_count,
         assumptions: std::mem::take(&mut binder.assumptions).into_iter().collect(),
         views: std::mem::take(&mut binder.views),
-        partition_parents: std::mem::take(&mut binder.partition_parents),
         field_uses: std::mem::take(&mut binder.field_uses.uses),
     })
 }
@@ -394,7 +391,6 @@ impl<'a> QueryBinder<'a> {
             nodes_max: PLAN_NODES_MAX,
             view: query::view::ViewContext::default(),
             views: Vec::new(),
-            partition_parents: Vec::new(),
             called_schemas: Vec::new(),
             recorder: None,
             logical_rules: None,

@@ -26,7 +26,7 @@ mod ltree;
 mod networks;
 mod notation;
 mod numbers;
-mod partition_hashes;
+pub(crate) mod partition_hashes;
 mod pgp;
 pub(crate) mod session;
 mod signatures;

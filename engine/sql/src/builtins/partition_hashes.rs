@@ -188,16 +188,21 @@ fn hash_value(value: &SqlValue) -> i64 {
     }
 }
 
+/// The hash of a partition key.
+pub(crate) fn hash_key(key: &[SqlValue]) -> u64 {
+    let mut hash = 0_u64;
+    for value in key.iter().filter(|value| !value.is_null()) {
+        let salted = hash_value(value).cast_unsigned().wrapping_add(COLUMN_SALT);
+        hash ^= salted.wrapping_add(hash << 54).wrapping_add(hash >> 7);
+    }
+    hash
+}
+
 pub(super) fn register(r: &mut FunctionRegistry) {
     // The arguments are the modulus and the columns of the partition key.
     r.add_non_strict("aerodb_guards.hash_remainder", "int8, any, any... -> int8", |c, a| {
         let Int(modulus @ 1..) = a[0] else { return Ok(Null) };
         c.meter().spend(SqlValue::count_bytes(a) / 8)?;
-        let mut hash = 0_u64;
-        for value in a[1..].iter().filter(|value| !value.is_null()) {
-            let salted = hash_value(value).cast_unsigned().wrapping_add(COLUMN_SALT);
-            hash ^= salted.wrapping_add(hash << 54).wrapping_add(hash >> 7);
-        }
-        Ok(Int((hash % modulus.cast_unsigned()).cast_signed()))
+        Ok(Int((hash_key(&a[1..]) % modulus.cast_unsigned()).cast_signed()))
     });
 }

@@ -85,39 +85,7 @@ impl SqlCatalog {
             .restricted());
         }
         let table = system::find_relation(name, path)?;
-        table.ok_or_else(|| {
-            error!(sqlstate::UNDEFINED_TABLE, "relation \"{name}\" does not exist")
-                .restricted_if(self.find_partition(name, path).is_some())
-        })
-    }
-
-    /// The table that has the partition `name`, and its position there. A table or view of that
-    /// name anywhere on the path takes precedence, so callers look for those first.
-    pub(crate) fn find_partition(
-        &self,
-        name: &QualifiedName,
-        path: SearchPath<'_>,
-    ) -> Option<(&Arc<SqlTable>, usize)> {
-        expand_search_path(name, path).find_map(|key| {
-            let table = self.tables.get(self.partitions.get(&key)?)?;
-            Some((table, table.locate_partition(&key)?))
-        })
-    }
-
-    /// The ID of the table that has the partition `quoted_name`, and the partition's position.
-    pub fn resolve_partition(&self, quoted_name: &str) -> Option<(u32, usize)> {
-        let name = QualifiedName::parse(quoted_name).ok()?;
-        self.find_partition(&name, None).map(|(table, at)| (table.definition.id, at))
-    }
-
-    /// The table `name`, or the one that stores the partition `name`.
-    pub(crate) fn find_storing_table(
-        &self,
-        name: &QualifiedName,
-        path: SearchPath<'_>,
-    ) -> SqlResult<&Arc<SqlTable>> {
-        self.find_table(name, path)
-            .or_else(|error| self.find_partition(name, path).map(|(table, _)| table).ok_or(error))
+        table.ok_or_else(|| error!(sqlstate::UNDEFINED_TABLE, "relation \"{name}\" does not exist"))
     }
 
     /// The sequence `name`, unless a table on the path has that name.

@@ -18,6 +18,7 @@ pub(crate) mod long_names;
 mod lookup;
 pub mod names;
 mod own_writes;
+pub(crate) mod partitions;
 mod reachable_code;
 pub mod system;
 pub(crate) mod table;
@@ -35,9 +36,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, RwLock};
 
 pub use self::expression_keys::ExpressionKey;
+pub use self::partitions::{
+    PartitionBound, PartitionLink, PartitionMethod, PartitionScheme, PartitionSet, SharedPartition,
+};
 pub use self::table::{
     ColumnDefinition, DOCUMENT_ID_COLUMN, DomainColumn, IndexDefinition, ScanFunction, SqlTable,
-    TableDefinition, TableField, TablePartition,
+    TableDefinition, TableField,
 };
 pub use self::trigger_modes::{TriggerMode, TriggerState};
 pub use self::view::{MATERIALIZED_SCHEMA, SqlView, ViewDefinition};
@@ -88,8 +92,8 @@ pub struct SqlCatalog {
     /// The collations that `CREATE COLLATION` has defined.
     pub collations: BTreeMap<FullName, crate::value::TextOrder>,
     sequences: SharedMap<FullName, ()>,
-    /// The table of each partition.
-    partitions: SharedMap<FullName, FullName>,
+    /// The partitions of each table.
+    partitions: SharedMap<FullName, Arc<partitions::PartitionGroup>>,
     functions: SharedMap<FullName, Vec<Arc<SqlFunction>>>,
     /// By table ID. Each list is sorted by name, which is the firing order.
     triggers: SharedMap<u32, Vec<SqlTrigger>>,
@@ -226,9 +230,7 @@ impl SqlCatalog {
     pub fn share_table(&mut self, table: Arc<SqlTable>) -> SqlResult<Arc<SqlTable>> {
         let key = table.full_name();
         self.add_type(&key.schema, &key.name, SqlType::Row(table.row_type.clone()))?;
-        for partition in &table.definition.partitions {
-            self.partitions.insert(FullName::new(&partition.schema, &partition.name), key.clone());
-        }
+        self.set_partition_member(&table, Some(&table));
         self.tables.insert(key, table.clone());
         Ok(table)
     }
@@ -374,7 +376,7 @@ impl SqlCatalog {
         name: &crate::syntax::tree::QualifiedName,
         path: Option<&[String]>,
     ) -> Vec<String> {
-        let Ok(table) = self.find_storing_table(name, path) else { return Vec::new() };
+        let Ok(table) = self.find_table(name, path) else { return Vec::new() };
         let columns = table.definition.columns.iter();
         let generated = columns.filter(|it| matches!(it.source, ColumnSource::Generated(_)));
         generated.map(|column| column.name.clone()).collect()

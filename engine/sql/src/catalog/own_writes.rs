@@ -38,10 +38,12 @@ impl SqlCatalog {
         volatile.retain(|function| !function.is_stable());
         let read = self.follow_calls(volatile);
         let own_key = table.full_name();
-        let is_partition =
-            |name: &str| table.definition.partitions.iter().any(|it| it.name == name);
+        let related = self.list_related_tables(table);
         if read.is_dynamic
-            || read.relations.iter().any(|it| can_mean(it, &own_key) || is_partition(&it.name))
+            || read
+                .relations
+                .iter()
+                .any(|it| can_mean(it, &own_key) || related.iter().any(|key| can_mean(it, key)))
         {
             return true;
         }

@@ -38,13 +38,20 @@ impl SqlCatalog {
         }
     }
 
-    /// Adds the tables whose partitions `facts` read or write.
+    /// Adds the tables whose partitions `facts` write, and the partitions with triggers of the
+    /// tables that they write.
     pub fn add_partitioned_tables(&self, facts: &mut CodeFacts) {
-        for (partition, table) in &self.partitions {
-            for names in [&mut facts.reads, &mut facts.writes] {
-                if has_name(names, &partition.schema, &partition.name) {
-                    let schema = Some(table.schema.clone());
-                    names.insert(QualifiedName { schema, name: table.name.clone() });
+        let qualify = |key: &FullName| QualifiedName {
+            schema: Some(key.schema.clone()),
+            name: key.name.clone(),
+        };
+        for (parent, group) in &self.partitions {
+            let is_written = has_name(&facts.writes, &parent.schema, &parent.name);
+            for (key, partition) in &group.members {
+                if has_name(&facts.writes, &key.schema, &key.name) {
+                    facts.writes.insert(qualify(parent));
+                } else if is_written && !self.triggers(partition).is_empty() {
+                    facts.writes.insert(qualify(key));
                 }
             }
         }

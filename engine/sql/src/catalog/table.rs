@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::base::{FullName, ProfiledTable, SqlResult, sqlstate};
 use crate::catalog::expression_keys::{ExpressionKey, KeySearch};
+use crate::catalog::partitions::{PartitionLink, PartitionScheme, SharedPartition};
 use crate::syntax::commands::definitions::parse_standalone;
 use crate::syntax::keywords::{ColumnSource, IndexKind};
 use crate::syntax::program::ProgramSyntax;
@@ -41,32 +42,14 @@ pub struct TableDefinition {
     pub expression_keys: Vec<ExpressionKey>,
     /// Whether its rows belong to partitions.
     pub is_partitioned: bool,
-    /// Its partitions.
-    pub partitions: Vec<TablePartition>,
+    /// How its rows are assigned to partitions, if those are tables.
+    pub partitioning: Option<PartitionScheme>,
+    /// Set if it is a partition.
+    pub partition_of: Option<PartitionLink>,
+    /// The partitions whose rows it stores itself, until the leader converts it.
+    pub shared_partitions: Vec<SharedPartition>,
     /// The name of the sequence that stands for the counter from which the host assigns IDs.
     pub id_sequence: Option<String>,
-}
-
-/// A partition, whose name row triggers see.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TablePartition {
-    /// The schema.
-    pub schema: String,
-    /// The name.
-    pub name: String,
-    /// The SQL condition for its rows; `None` for the default partition.
-    pub condition: Option<String>,
-}
-
-impl TablePartition {
-    /// The condition of a default partition, given those of the `others`.
-    pub fn render_default_condition(others: impl Iterator<Item = String>) -> String {
-        let branches: Vec<_> = others.map(|it| format!("when {it} then false")).collect();
-        if branches.is_empty() {
-            return "true".to_owned();
-        }
-        format!("case {} else true end", branches.join(" "))
-    }
 }
 
 impl TableDefinition {
@@ -166,7 +149,9 @@ pub struct SqlTable {
     pub(crate) checks: Vec<(String, ProgramSyntax)>,
     /// One for each of the `expression_keys` without an index.
     pub(crate) key_searches: Vec<KeySearch>,
-    /// The condition of each partition, which is parsed when it is first needed.
+    /// The partitioned table that it is, or is a partition of.
+    pub(crate) partition_root: Option<FullName>,
+    /// The condition of each shared partition, which is parsed when it is first needed.
     partition_conditions: Vec<OnceLock<SqlResult<ProgramSyntax>>>,
     /// Whether its rows come from the system catalog instead of the host.
     pub(crate) is_system: bool,
@@ -215,9 +200,19 @@ impl SqlTable {
             .filter(|key| !definition.has_unique_index(&key.name))
             .map(|key| KeySearch::new(&definition, key, |source| parse(source, &names)))
             .collect::<SqlResult<_>>()?;
+        let partition_root = match (&definition.partition_of, &definition.partitioning) {
+            (Some(link), _) => Some(link.parent.clone()),
+            (None, Some(_)) => Some(FullName::new(&definition.schema, &definition.name)),
+            (None, None) => None,
+        };
         let column_fields = (0..definition.columns.len()).map(TableField::Column).collect();
         Ok(Self {
-            partition_conditions: definition.partitions.iter().map(|_| OnceLock::new()).collect(),
+            partition_root,
+            partition_conditions: definition
+                .shared_partitions
+                .iter()
+                .map(|_| OnceLock::new())
+                .collect(),
             definition,
             row_type,
             field_types,
@@ -244,27 +239,24 @@ impl SqlTable {
         Ok(table)
     }
 
-    /// The condition for the rows of the partition at position `at`.
+    /// Parses an expression of the table's columns.
+    pub(crate) fn parse_row_expression(&self, source: &str) -> SqlResult<ProgramSyntax> {
+        let names: Vec<_> = self.row_type.fields.iter().map(|(name, _)| &**name).collect();
+        self.definition.parse_expression(source, &names)
+    }
+
+    /// The condition for the rows of the shared partition at position `at`.
     pub(crate) fn load_partition_condition(&self, at: usize) -> SqlResult<&ProgramSyntax> {
         let parsed = self.partition_conditions[at].get_or_init(|| {
-            let partitions = &self.definition.partitions;
+            let partitions = &self.definition.shared_partitions;
             let source = partitions[at].condition.clone().unwrap_or_else(|| {
-                TablePartition::render_default_condition(
+                SharedPartition::render_default_condition(
                     partitions.iter().filter_map(|it| it.condition.clone()),
                 )
             });
-            let names: Vec<_> = self.row_type.fields.iter().map(|(name, _)| &**name).collect();
-            self.definition.parse_expression(&source, &names)
+            self.parse_row_expression(&source)
         });
         parsed.as_ref().map_err(Clone::clone)
-    }
-
-    /// The position of the partition `key`.
-    pub(crate) fn locate_partition(&self, key: &FullName) -> Option<usize> {
-        self.definition
-            .partitions
-            .iter()
-            .position(|it| it.name == key.name && it.schema == key.schema)
     }
 
     /// The column or undeclared field `name`.

@@ -142,9 +142,7 @@ impl SqlCatalog {
         self.tables.remove(&key);
         self.types.remove(&key);
         self.triggers.remove(&table.definition.id);
-        for partition in &table.definition.partitions {
-            self.partitions.remove(&FullName::new(&partition.schema, &partition.name));
-        }
+        self.set_partition_member(table, None);
         self.clear_plans();
         self.connection_paths = Arc::default();
     }

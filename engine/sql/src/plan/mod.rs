@@ -25,7 +25,7 @@ pub(crate) use self::program_cache::{ProgramCache, ProgramUse};
 pub(crate) use self::scans::*;
 pub(crate) use self::writes::*;
 use crate::builtins::BuiltInFunction;
-use crate::catalog::{SqlFunction, SqlTable, SqlView};
+use crate::catalog::{SqlFunction, SqlView};
 use crate::syntax::commands::copy_from::CopyOrigin;
 use crate::syntax::keywords::RowOperation;
 use crate::syntax::tree::{SetOperator, SortDirection};
@@ -67,8 +67,6 @@ pub(crate) struct BoundQuery {
     pub(crate) field_uses: Vec<host::FieldUse>,
     /// The views that it reads. Plans are shared, so privileges are checked at each run.
     pub(crate) views: Vec<ViewUse>,
-    /// The tables whose partitions the statement names, which only their owners may do.
-    pub(crate) partition_parents: Vec<Arc<SqlTable>>,
     /// The functions that the caller must be able to execute, whether or not they run.
     pub(crate) required_calls: Vec<Arc<SqlFunction>>,
     /// The schemas that qualify its calls. Resolving such a name needs `USAGE`, even if the call

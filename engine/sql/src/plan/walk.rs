@@ -73,7 +73,6 @@ impl PlanNode {
                     .filter_map(|(_, value)| value.as_ref())
                     .chain(conditions)
                     .chain(&modify.view_checks)
-                    .chain(&modify.partition_checks)
                     .collect()
             }
         }

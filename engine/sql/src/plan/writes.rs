@@ -29,8 +29,6 @@ pub(crate) struct ModifyPlan {
     pub(crate) rule_use: RuleUse,
     /// What each written row must meet, for a view with `WITH CHECK OPTION`.
     pub(crate) view_checks: Vec<BoundExpr>,
-    /// The bounds of the named partition, which each written row must satisfy.
-    pub(crate) partition_checks: Vec<BoundExpr>,
     /// Whether `table` is that of a view, whose `INSTEAD OF` triggers replace the write.
     pub(crate) has_instead_trigger: bool,
     /// Whether a CTE or a statement trigger may already have changed the input rows.
@@ -69,7 +67,6 @@ impl ModifyPlan {
             has_returning: false,
             rule_use: RuleUse::Applied,
             view_checks: Vec::new(),
-            partition_checks: Vec::new(),
             has_instead_trigger: false,
             reads_earlier_rows: false,
             is_interleaved: false,
@@ -81,6 +78,8 @@ impl ModifyPlan {
 
 #[derive(Clone, Debug)]
 pub(crate) struct ConflictPlan {
+    /// Whether the clause names a key. Otherwise it also covers the keys of single partitions.
+    pub(crate) has_target: bool,
     /// The unique indexes that `ON CONFLICT` checks, as positions in the table's index list.
     pub(crate) indexes: Vec<usize>,
     /// The constraints without an index that it checks, as positions in the table's key searches.

@@ -11,6 +11,7 @@ mod cursor;
 pub(crate) mod eval;
 pub(crate) mod materialized;
 mod operators;
+mod partitions;
 mod planning;
 pub(crate) mod portal;
 pub(crate) mod prepared;
@@ -257,7 +258,6 @@ impl SqlSession<'_> {
             }
         }
         self.authorize_views(&query.views)?;
-        query.partition_parents.iter().try_for_each(|table| self.authorize_partitions(table))?;
         if !self.is_in_stored_expression {
             query.called_schemas.iter().try_for_each(|schema| self.authorize_schema(schema))?;
         }

@@ -66,6 +66,8 @@ struct PendingWrite<'w> {
     is_returned: bool,
     /// Whether it is, or is half of, an update that changes the partition of the row.
     is_move: bool,
+    /// Set by `run_before_write` if the table is partitioned or a partition.
+    route: Option<Box<partitions::PartitionRoute>>,
     /// Whether the serial key has a value other than its default, even `NULL`.
     has_explicit_key: bool,
     cause: WriteCause,
@@ -160,6 +162,7 @@ impl SqlSession<'_> {
             assigned: Vec::new(),
             is_returned: false,
             is_move: false,
+            route: None,
             has_explicit_key: false,
             cause: WriteCause::Statement,
         };
@@ -322,18 +325,17 @@ impl SqlSession<'_> {
 
     /// Queues the HTTP request of a database webhook.
     fn enqueue_webhook(&mut self, trigger: &SqlTrigger, change: &RowChange) -> SqlResult<()> {
-        let (arguments, table) = (&trigger.syntax.arguments, &change.table.definition);
+        let arguments = &trigger.syntax.arguments;
         let argument = |at: usize, default| {
             arguments.get(at).map(String::as_str).filter(|it| *it != "null").unwrap_or(default)
         };
         let row = if change.old.is_null() { &change.new } else { &change.old };
-        let partition =
-            if row.is_null() { None } else { self.find_partition(&change.table, row.items())? };
+        let table = self.name_storing_table(&change.table, row)?;
         let string = |text: &str| JsonValue::String(text.into());
         let mut members = vec![
             ("type".into(), string(super::program::function::name_operation(change.operation))),
-            ("schema".into(), string(partition.map_or(&table.schema, |it| &it.schema).as_str())),
-            ("table".into(), string(partition.map_or(&table.name, |it| &it.name).as_str())),
+            ("schema".into(), string(&table.schema)),
+            ("table".into(), string(&table.name)),
         ];
         members.extend(webhook_rows::describe_rows(change)?);
         let body = JsonValue::object(members);
@@ -366,9 +368,16 @@ impl SqlSession<'_> {
         if let Some(row) = &mut write.new {
             truncation::truncate_names(table, row, write.old.as_ref());
         }
-        if !self.fire_before_triggers(write)? || !self.fire_move_triggers(write)? {
+        let is_kept = if table.partition_root.is_some() {
+            self.route_write(write)?
+        } else {
+            self.check_domain_columns(write)?;
+            self.fire_before_triggers(write)? && self.route_shared_write(write)?
+        };
+        if !is_kept {
             return Ok(false);
         }
+        self.announce_route(write);
         let Some(row) = &mut write.new else { return Ok(true) };
         self.generate_columns(table, row, write.old.as_ref(), &write.assigned)?;
         // Triggers and generated columns can have produced further long values.
@@ -381,19 +390,28 @@ impl SqlSession<'_> {
                 session.host.authorize_write(table, old, row, is_returned, &mut session.meter)
             })?;
         }
-        self.check_row(table, row).map(|()| true)
+        // A conversion only moves rows, which need not satisfy a check that is `NOT VALID`.
+        if table.definition.partitioning.as_ref().is_some_and(|it| it.is_converting) {
+            return Ok(true);
+        }
+        let partition = write.route.as_ref().and_then(|route| route.target.as_ref());
+        self.check_row(partition.unwrap_or(table), row).map(|()| true)
     }
 
-    /// Fires the BEFORE row triggers, with the owner's rights if the write is a cascade. Returns
-    /// false if a trigger skips the row.
-    fn fire_before_triggers(&mut self, write: &mut PendingWrite<'_>) -> SqlResult<bool> {
-        // A value is converted to its domain first, so a trigger cannot correct it.
+    /// A value is converted to its domain before any trigger runs, so a trigger cannot correct it.
+    fn check_domain_columns(&mut self, write: &PendingWrite<'_>) -> SqlResult<()> {
         for column in &write.table.definition.domain_columns {
             let is_assigned = write.assigned.contains(&&TableField::Column(column.position));
             if let Some(row) = write.new.as_ref().filter(|_| is_assigned || write.old.is_none()) {
                 self.check_domain_column(column, row)?;
             }
         }
+        Ok(())
+    }
+
+    /// Fires the BEFORE row triggers, with the owner's rights if the write is a cascade. Returns
+    /// false if a trigger skips the row.
+    fn fire_before_triggers(&mut self, write: &mut PendingWrite<'_>) -> SqlResult<bool> {
         let was_definer = self.set_definer(self.is_definer || write.cause == WriteCause::Cascade);
         let is_kept = self.run_before_triggers(write);
         self.set_definer(was_definer);
@@ -487,6 +505,7 @@ impl SqlSession<'_> {
             })?;
             return Ok(write.new.or(write.old.map(|old| old.values)).unwrap_or_default());
         }
+        self.announce_route(&write);
         if let Some(old) = &write.old
             && *expected_writes != self.write_count
             && self.host.read_row(write.table, &old.key)?.as_ref() != Some(old)
@@ -552,7 +571,10 @@ impl SqlSession<'_> {
             self.authorize_temporary_upsert(table, conflict)?;
         }
         let proposed = write.new.as_deref().unwrap_or_default();
-        let existing = self.find_conflicting_row(frame, base, conflict, table, proposed)?;
+        let partition = write.route.as_ref().and_then(|route| route.target.as_deref());
+        let existing =
+            self.find_conflicting_row(frame, base, conflict, (table, partition), proposed)?;
+        self.announce_route(&write);
         let mut expected_writes = self.write_count;
         let stored = match (existing, &conflict.assignments) {
             (None, _) => Some(self.store_write(write, &mut expected_writes, &mut frame.events)?),

@@ -45,7 +45,8 @@ impl PredicateInputs {
             for id in found.tables.into_iter().filter(|id| seen_tables.insert(*id)) {
                 let Some(table) = schema.table(id) else { continue };
                 // A view of a system collection can have an ID of its own.
-                inputs.collections.insert(catalog.get(&table.collection).map_or(id, |it| it.id));
+                let collection = catalog.get(&table.collection).map_or(id, |it| it.id);
+                inputs.collections.extend(catalog.list_with_partitions(collection));
                 // Reading the table evaluates its policies, so their inputs count too.
                 for policy in catalog.policies(id).into_iter().flat_map(|policies| &policies.all) {
                     inputs.add_filter(catalog, &policy.using);

@@ -132,6 +132,14 @@ fn without_centers(collection: &Collection) -> Collection {
 }
 
 impl NamedSnapshot {
+    /// The collections that were partitions of `parent`.
+    pub(crate) fn list_partitions(&self, parent: &str) -> Vec<&SnapshotCollection> {
+        let is_partition = |saved: &&SnapshotCollection| {
+            saved.settings().is_some_and(|it| it.parent_name() == Some(parent))
+        };
+        self.collections.iter().filter(is_partition).collect()
+    }
+
     /// The collection that had this name.
     pub fn collection(&self, name: &str) -> Option<&SnapshotCollection> {
         self.collections.iter().find(|collection| collection.name == name)

@@ -19,6 +19,7 @@ use aerodb_sql::{
 
 use super::errors::with_hint;
 use crate::base::limits::Limits;
+use crate::catalog::partitions::{decode_link, decode_scheme};
 use crate::document::index::has_key_function;
 use crate::document::json::{self, Value};
 use crate::document::sql_values::StoredForm;
@@ -229,6 +230,18 @@ impl MappedTable {
         self.table.definition.columns.iter().any(|column| is_composite(&column.column_type))
     }
 
+    /// Whether its rows are in the collections of its partitions.
+    #[inline]
+    pub fn is_partitioned(&self) -> bool {
+        self.table.definition.partitioning.is_some()
+    }
+
+    /// Whether it is partitioned, or a partition.
+    #[inline]
+    pub fn is_in_partition_tree(&self) -> bool {
+        self.is_partitioned() || self.table.definition.partition_of.is_some()
+    }
+
     /// Whether this table stores a materialized view.
     pub fn is_materialized(&self) -> bool {
         self.is_materialized
@@ -324,6 +337,9 @@ impl TableDraft {
             draft.foreign_keys.clone_from(&table.foreign_keys);
             draft.referenced_by.clone_from(&table.referenced_by);
             draft.deferrable.clone_from(&table.deferrable);
+            draft.table.is_partitioned = table.partitioning.is_some();
+            draft.table.partitioning = table.partitioning.as_ref().map(decode_scheme);
+            draft.table.partition_of = table.partition_of.as_ref().map(decode_link);
             // A materialized view is stored as a table, and is recognized by its generated guard
             // trigger.
             let mut functions = table.triggers.iter().filter_map(|source| {
@@ -345,13 +361,12 @@ impl TableDraft {
     /// Adds what only the declaration records, from feature level 10.
     fn add_declaration(&mut self, declaration: &SqlTableDeclaration) {
         let definition = &mut self.table;
-        definition.is_partitioned = declaration.partitioning.is_some();
+        definition.is_partitioned |= declaration.partitioning.is_some();
         for partition in declaration.partitioning.iter().flat_map(|it| &it.partitions) {
             let name = partition.name.clone().unwrap_or_default();
             if partition.bound.is_none() || !partition.condition.is_empty() {
-                definition.partitions.push(aerodb_sql::TablePartition {
-                    schema: name.schema,
-                    name: name.name,
+                definition.shared_partitions.push(aerodb_sql::SharedPartition {
+                    name: FullName::new(name.schema, name.name),
                     condition: partition.bound.is_some().then(|| partition.condition.clone()),
                 });
             }

@@ -61,6 +61,9 @@ pub(in crate::decide) fn find_by_index(
     coverage: FilterCoverage,
     meter: &WorkMeter<'_>,
 ) -> Result<Option<BTreeSet<String>>, DecideError> {
+    if overlay.catalog().is_partitioned(target.id) {
+        return Ok(None);
+    }
     let mut found = None;
     for index in overlay.catalog().indexes(target.id) {
         found = scan_index(overlay, target, index, (filter, coverage), documents_max)?;

@@ -189,6 +189,14 @@ impl MembershipLookup for StatementLookup<'_> {
         if found.restore().is_some() {
             return Err(refuse_during_restore(&found.name).into());
         }
+        if found.is_partitioned() {
+            let detail = format!(
+                "a policy's `$from` cannot name the partitioned table {:?}: write the policy in \
+                 SQL",
+                found.name
+            );
+            return Err(refusal("query_too_expensive", detail).into());
+        }
         let target = TargetCollection::from(&**found);
         let filter = query.filter.clone().in_collection(found);
         let is_same = |known: &&CachedLookup| {

@@ -290,10 +290,16 @@ fn check_unchanged(
             }
             false
         }
-        None => match writer.overlay.pending_deletion(target.id, id) {
-            Some(deleted) => deleted > read_revision,
-            None => existed_since(writer, target.id, id, read_revision)?,
-        },
+        None => {
+            let mut was_deleted = false;
+            for collection in writer.overlay.catalog().list_with_partitions(target.id) {
+                was_deleted |= match writer.overlay.pending_deletion(collection, id) {
+                    Some(deleted) => deleted > read_revision,
+                    None => existed_since(writer, collection, id, read_revision)?,
+                };
+            }
+            was_deleted
+        }
     };
     if !changed {
         return Ok(());

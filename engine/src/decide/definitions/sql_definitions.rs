@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto::effect::Kind;
 use aerodb_proto::{self as proto, ChangeSql, ChangeSqlTable, Collection, Effect, SqlDefinitions};
+use aerodb_sql::LockMode;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{SqlError, SqlType, StructuredType};
 use prost::Message;
@@ -19,6 +20,7 @@ use crate::catalog::sql::{
 use crate::decide::base::error::{DecideError, collection_not_found};
 use crate::decide::base::{CommitStamp, refusal};
 use crate::decide::commands::system;
+use crate::decide::locks::LockTarget;
 use crate::decide::overlay::Overlay;
 use crate::decide::write::writer::OverlayWriter;
 use crate::document::order::list_sql_columns;
@@ -77,9 +79,10 @@ pub(in crate::decide) fn check_empty_tables(
 ) -> Result<(), DecideError> {
     for table in change.tables.iter().filter(|table| table.requires_empty) {
         let name = &table.collection;
-        if let Some(collection) = overlay.catalog().get(name)
-            && has_documents(overlay, collection)?
-        {
+        let Some(collection) = overlay.catalog().get(name) else { continue };
+        // Open transactions can have rows in it, and its own record may not change.
+        overlay.request_lock(LockTarget::Table(collection.id), LockMode::ShareRowExclusive);
+        if has_documents(overlay, collection)? {
             let message = format!("table \"{name}\" must be empty for this change");
             let mut error = SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
             error.hint = Some("Create a new table and copy the rows.".to_owned());
@@ -272,6 +275,9 @@ fn change_table(
     if has_displaced_column(&untyped) {
         let what = "A table with similar column names, such as `name` and `_name`,";
         overlay.require_level(proto::FEATURE_LEVEL_12, what)?;
+    }
+    if untyped.partitioning.is_some() || untyped.partition_of.is_some() {
+        overlay.require_level(proto::FEATURE_LEVEL_12, "A change of a table's partitions")?;
     }
     if untyped.access.is_some() {
         overlay.require_level(proto::FEATURE_LEVEL_12, "A table's own record of its access")?;

@@ -12,6 +12,7 @@ use proto::{BackupDocument, NewDocument};
 
 use crate::base::levels::UPGRADE_UNFINISHED;
 use crate::catalog::sql::row_layout::list_deferrable_key;
+use crate::catalog::sql::rows::parse_document;
 use crate::catalog::sql::to_refusal;
 use crate::decide::base::error::DecideError;
 use crate::decide::base::stored::parse_stored;
@@ -97,6 +98,27 @@ fn build_stamp(writer: &OverlayWriter<'_>, saved: &BackupDocument) -> RowStamp {
     }
 }
 
+/// The collection that stores `document` if it is written to `target`.
+fn find_partition(
+    writer: &OverlayWriter<'_>,
+    target: TargetCollection,
+    document: &NewDocument,
+) -> Result<TargetCollection, DecideError> {
+    let catalog = writer.overlay.catalog();
+    if !catalog.by_id(target.id).is_some_and(|it| it.is_partitioned() || it.parent_name().is_some())
+    {
+        return Ok(target);
+    }
+    let schema = catalog.sql();
+    let Some(table) = schema.table(target.id) else { return Ok(target) };
+    let route = || {
+        let row = table.read_values(Some(&document.id), &parse_document(&document.fields)?)?;
+        schema.mapped(schema.catalog().route_row(&table.table, &row)?)
+    };
+    let partition = route().map_err(|error| to_refusal(&error))?;
+    Ok(TargetCollection::find(writer.overlay, &partition.collection, CREATE_ADVICE)?)
+}
+
 /// Stages `saved` unless the stored document equals it. Returns the ID of its collection.
 fn stage_backup_document(
     writer: &mut OverlayWriter<'_>,
@@ -104,6 +126,7 @@ fn stage_backup_document(
 ) -> Result<u32, DecideError> {
     let target = TargetCollection::find(writer.overlay, &saved.collection, CREATE_ADVICE)?;
     let document = build_document(writer, saved)?;
+    let target = find_partition(writer, target, &document)?;
     let render =
         |revision: u64| body::render(&document, saved.created_ms, saved.updated_ms, revision);
     let existing = writer.overlay.document(target.id, &saved.id)?;

@@ -5,6 +5,7 @@ pub(super) mod backups;
 pub(super) mod expire;
 pub(super) mod levels;
 pub(super) mod restore;
+mod restore_partitions;
 pub(super) mod restore_sql;
 pub(super) mod snapshots;
 pub(super) mod upkeep;

@@ -18,6 +18,7 @@ use aerodb_proto as proto;
 use proto::effect::Kind;
 use proto::{Collection, CollectionRestore, Effect, IndexState, NewDocument, RevisionRange};
 
+use super::restore_partitions;
 use super::restore_sql;
 use super::snapshots::{
     BEFORE_RESTORE, drop_collection, ensure_collection, find_snapshot, remove_collection,
@@ -97,6 +98,7 @@ pub(in crate::decide) fn begin(
             }
         }
     }
+    restore_partitions::add_partitions(writer.overlay.catalog(), &snapshot, begin, &mut requested)?;
     let mut plans = Vec::new();
     for collection in requested {
         // The change of SQL definitions is stored only once, with the first collection.

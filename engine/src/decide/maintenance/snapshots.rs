@@ -75,6 +75,9 @@ pub(in crate::decide) fn create(
         let found = catalog.get(name).filter(|found| is_covered(found));
         covered.push(found.ok_or_else(|| collection_not_found(name, "no snapshot was created"))?);
     }
+    let partitions: Vec<_> = covered.iter().flat_map(|it| catalog.list_partitions(it.id)).collect();
+    let listed: BTreeSet<u32> = covered.iter().map(|it| it.id).collect();
+    covered.extend(partitions.into_iter().filter(|it| !listed.contains(&it.id)).map(|it| &**it));
     add_file_collections(catalog, &mut covered);
     if let Some(restoring) = covered.iter().find(|found| found.restore().is_some()) {
         return Err(refuse_during_restore(&restoring.name).into());

@@ -26,7 +26,12 @@ impl Overlay {
     ) -> Result<Option<DocumentRecord>, Error> {
         match self.staged.get(&DocRef(collection, id)) {
             Some(staged) => Ok(staged.now.clone()),
-            None => self.read_decided(collection, id),
+            None => match self.read_decided(collection, id)? {
+                None => {
+                    self.search_partitions(collection, |partition| self.document(partition, id))
+                }
+                found => Ok(found),
+            },
         }
     }
 
@@ -37,6 +42,9 @@ impl Overlay {
         collection: u32,
         ids: &[&str],
     ) -> Result<Vec<Option<DocumentRecord>>, Error> {
+        if self.catalog().is_partitioned(collection) {
+            return ids.iter().map(|id| self.document(collection, id)).collect();
+        }
         let (mut found, mut positions, mut keys) =
             (Vec::with_capacity(ids.len()), Vec::new(), PackedKeys::default());
         for id in ids {
@@ -62,7 +70,10 @@ impl Overlay {
     ) -> Result<Option<DocumentRecord>, Error> {
         match self.staged.get(&DocRef(collection, id)) {
             Some(staged) => Ok(staged.base.clone()),
-            None => self.read_decided(collection, id),
+            None => match self.read_decided(collection, id)? {
+                None => self.search_partitions(collection, |partition| self.base(partition, id)),
+                found => Ok(found),
+            },
         }
     }
 
@@ -167,6 +178,12 @@ impl Overlay {
         collection: u32,
         id: &str,
     ) -> Option<(Option<DocumentRecord>, Option<DocumentRecord>)> {
+        if self.catalog().is_partitioned(collection) {
+            // A row that has moved is written in two partitions.
+            let partitions = self.list_staged_partitions(collection);
+            let versions = partitions.filter_map(|partition| self.written(partition, id));
+            return versions.reduce(|left, right| (left.0.or(right.0), left.1.or(right.1)));
+        }
         let staged = self.staged.get(&DocRef(collection, id))?;
         Some((staged.base.clone(), staged.now.clone()))
     }
@@ -187,6 +204,10 @@ impl Overlay {
     /// Whether the command has written the document.
     pub(in crate::decide) fn is_staged(&self, collection: u32, id: &str) -> bool {
         self.staged.contains_key(&DocRef(collection, id))
+            || (self.catalog().is_partitioned(collection)
+                && self
+                    .list_staged_partitions(collection)
+                    .any(|partition| self.is_staged(partition, id)))
     }
 
     /// Notes that the staged deletion of `id` is part of an update of its primary key.

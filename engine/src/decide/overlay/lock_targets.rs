@@ -125,6 +125,8 @@ impl Overlay {
 
     /// Keeps a referenced row from being deleted, and its keys from changing.
     pub(in crate::decide) fn request_key_share(&self, collection: u32, id: &str) {
+        // The caller has just read the row, so this read cannot fail.
+        let collection = self.locate_document(collection, id).unwrap_or(collection);
         if !self.hidden.is_empty()
             && self.locks.earlier_count + self.locks.count_requests() > KEY_SHARE_LOCKS_MAX
         {
@@ -139,6 +141,7 @@ impl Overlay {
     /// Requests a short-lived lock on a row that causes a constraint violation. If another
     /// transaction is removing the row, the statement then waits and retries instead of failing.
     pub(in crate::decide) fn await_row(&self, collection: u32, id: &str, mode: LockMode) {
+        let collection = self.locate_document(collection, id).unwrap_or(collection);
         if self.locks.is_tracked() && !self.hidden.has_marked(collection) {
             if self.catalog.marks().find_open(collection).is_some() {
                 // The owner of the mark takes no row locks.

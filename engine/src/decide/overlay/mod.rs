@@ -20,6 +20,7 @@ mod lock_targets;
 mod messages;
 mod outcomes;
 mod own_marks;
+mod partitions;
 mod pending_columns;
 pub(super) mod prefetch;
 pub(super) mod quota;

@@ -138,6 +138,11 @@ impl Overlay {
         collection: u32,
         id: &str,
     ) -> Result<Option<DocumentRecord>, Error> {
+        let in_partition =
+            self.search_partitions(collection, |it| self.before_statement(it, id))?;
+        if in_partition.is_some() {
+            return Ok(in_partition);
+        }
         let staged = self.staged.get(&DocRef(collection, id));
         if let Some(write) = staged.and_then(|it| self.find_visible_write(it.last_write)) {
             return Ok(write.after.clone());

@@ -57,6 +57,10 @@ pub(super) struct RunningStatement {
     pub(super) is_row_returned: bool,
     /// The table that the statement writes without reading any of its columns.
     pub(super) blind_table: Option<u32>,
+    /// The ID of the partition that receives the row which is being written.
+    pub(super) target_partition: Option<u32>,
+    /// The partitioned table whose lock the statement has requested last.
+    pub(super) locked_parent: std::cell::Cell<Option<u32>>,
     /// The collection of the row that was written last.
     pub(super) last_target: Option<TargetCollection>,
     /// An uncommitted table and its highest inserted key, which its ID counter may still lack.

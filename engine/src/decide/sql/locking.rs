@@ -1,6 +1,9 @@
 //! Takes the locks that SQL asks for: `FOR UPDATE`, `LOCK TABLE` and advisory locks. Also locks the
 //! values that a constraint without a unique index, such as `EXCLUDE`, searches for.
 
+use std::sync::Arc;
+
+use aerodb_proto::Collection;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     LockCall, LockMode, LockPolicy, LockScope, RowVersion, RowVisibility, ScanCondition,
@@ -29,6 +32,15 @@ impl OverlayHost<'_, '_> {
     /// Takes, probes or releases a lock. Returns false if the lock is unavailable and the call does
     /// not wait, or if a lock to release is not held.
     pub(super) fn run_lock_call(&mut self, call: LockCall<'_>) -> Result<bool, HostError> {
+        // The collection of the row, if the call concerns one.
+        let id = match call {
+            LockCall::ProbeRow(table, key, _) | LockCall::Row(table, key, ..)
+                if self.writer.overlay.locks.is_tracked() =>
+            {
+                self.writer.overlay.locate_document(self.schema.mapped(table)?.id(), key)?
+            }
+            _ => 0,
+        };
         let locks = &mut self.writer.overlay.locks;
         let is_transaction = locks.is_transaction();
         // A PostgreSQL connection has sent the statement outside `BEGIN ... COMMIT`.
@@ -51,14 +63,12 @@ impl OverlayHost<'_, '_> {
             {
                 Ok(true)
             }
-            LockCall::ProbeRow(table, key, mode) => {
-                let id = self.schema.mapped(table)?.id();
+            LockCall::ProbeRow(_, key, mode) => {
                 let all_rows = LockTarget::AllRows(id).in_mode(LockMode::RowShare);
                 let row = LockTarget::Row(id, key.into()).in_mode(mode);
                 Ok(locks.probe(&row) && (mode == LockMode::AccessShare || locks.probe(&all_rows)))
             }
-            LockCall::Row(table, key, mode, policy) => {
-                let id = self.schema.mapped(table)?.id();
+            LockCall::Row(_, key, mode, policy) => {
                 if self.writer.overlay.hidden.has_marked(id) {
                     return Ok(true);
                 }
@@ -102,6 +112,19 @@ impl OverlayHost<'_, '_> {
         taken.map_err(HostError::Request)
     }
 
+    /// The collection that stores the row `key` of `table`.
+    fn find_storage(
+        &self,
+        table: &SqlTable,
+        key: &str,
+    ) -> Result<Option<&Arc<Collection>>, HostError> {
+        let overlay = &*self.writer.overlay;
+        let Some(collection) = overlay.catalog().get(&self.schema.mapped(table)?.collection) else {
+            return Ok(None);
+        };
+        Ok(overlay.catalog().by_id(overlay.locate_document(collection.id, key)?))
+    }
+
     /// Checks a lock inside the source of a cursor, which cannot test a changed row again. Returns
     /// false if `SKIP LOCKED` passes over the row.
     pub(super) fn check_cursor_lock(&self, call: LockCall<'_>) -> Result<bool, HostError> {
@@ -112,8 +135,7 @@ impl OverlayHost<'_, '_> {
             return Ok(true);
         }
         let overlay = &*self.writer.overlay;
-        let name = &self.schema.mapped(table)?.collection;
-        let Some(collection) = overlay.catalog().get(name) else { return Ok(true) };
+        let Some(collection) = self.find_storage(table, key)? else { return Ok(true) };
         let is_own =
             overlay.is_staged(collection.id, key) || overlay.hidden.has_marked(collection.id);
         if !is_own && overlay.earlier_revision().is_none() {
@@ -140,10 +162,9 @@ impl OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> Result<Option<RowVersion>, HostError> {
         let overlay = &*self.writer.overlay;
-        let name = &self.schema.mapped(table)?.collection;
         // A command never sees the writes of others, so it need not read the revision.
         if !overlay.locks.is_transaction()
-            && let Some(collection) = overlay.catalog().get(name)
+            && let Some(collection) = self.find_storage(table, key)?
             && overlay.count_own_writes(collection.id, key, visibility) == 0
         {
             meter.spend(1)?;
@@ -161,8 +182,7 @@ impl OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> Result<Option<RowVersion>, HostError> {
         let overlay = &*self.writer.overlay;
-        let name = &self.schema.mapped(table)?.collection;
-        let Some(collection) = overlay.catalog().get(name) else { return Ok(None) };
+        let Some(collection) = self.find_storage(table, key)? else { return Ok(None) };
         let write_count = overlay.count_own_writes(collection.id, key, visibility);
         if write_count > 0 {
             meter.spend(1)?;
@@ -206,9 +226,14 @@ impl OverlayHost<'_, '_> {
                 self.check_table_privilege(table, Update)?;
             }
         }
-        let request = LockTarget::Table(table.id()).in_mode(mode);
-        let taken = self.writer.overlay.locks.take(request, LockPurpose::Explicit, policy);
-        taken.map_err(HostError::Request)
+        for id in self.writer.overlay.catalog().list_with_partitions(table.id()) {
+            let request = LockTarget::Table(id).in_mode(mode);
+            let taken = self.writer.overlay.locks.take(request, LockPurpose::Explicit, policy);
+            if !taken.map_err(HostError::Request)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Fails unless the caller has the privilege for `operation` on the table itself, and not only
@@ -240,7 +265,9 @@ impl OverlayHost<'_, '_> {
         if overlay.locks.locks_scanned_tables
             && let Ok(table) = self.schema.mapped(request.table)
         {
-            overlay.request_lock(LockTarget::Table(table.id()), LockMode::ShareRowExclusive);
+            for id in overlay.catalog().list_with_partitions(table.id()) {
+                overlay.request_lock(LockTarget::Table(id), LockMode::ShareRowExclusive);
+            }
         }
         self.lock_searched_values(request);
     }

@@ -18,6 +18,7 @@ mod keys;
 mod locking;
 pub(super) mod native;
 mod nul_characters;
+mod partitions;
 mod rows;
 mod sequence_scope;
 mod sequences;
@@ -97,6 +98,8 @@ pub(super) struct OverlaySql {
     written_collections: BTreeSet<u32>,
     /// What SQL has read in collections that audit reads, by their names.
     pub(super) audited_reads: BTreeMap<String, DocumentReads>,
+    /// The ID of the partition whose row was last written or found by its ID.
+    pub(in crate::decide) recent_partition: std::cell::Cell<u32>,
     /// The users that SQL has created or deleted, or whose credentials it has changed.
     pub(super) audited_users: BTreeSet<String>,
     /// The last value of `clock_timestamp()`, including those of earlier commands.

@@ -103,7 +103,15 @@ impl OverlayHost<'_, '_> {
         let created_ms = existing.map_or(updated_ms, |existing| existing.created_ms);
         let stamp = RowStamp { revision, created_ms, updated_ms };
         let (body, unvalidated_fields) = self.encode_row(table, &id, existing, values, stamp)?;
-        let replaced = old.as_ref().filter(|old| old.id == id).map(|old| &old.record.body);
+        let mut replaced = old.as_ref().filter(|old| old.id == id).map(|old| &old.record.body);
+        // A row that moves takes copies of its large values to its new partition.
+        if replaced.is_some()
+            && table.is_partitioned()
+            && self.statement.target_partition
+                != Some(self.writer.overlay.locate_document(table.id(), &id)?)
+        {
+            replaced = None;
+        }
         let body = self.writer.overlay.separate_values(body, replaced);
         let record = DocumentRecord { revision, created_ms, reserved_xmin: 0, body };
         let mut row =
@@ -276,8 +284,12 @@ impl OverlayHost<'_, '_> {
             if let Some(stored) = &mut row.values {
                 values.swap_with_slice(stored);
             }
-            self.claim_primary_key(table, &target, &row, values, meter)?;
-            self.stage_proposed(&target, row)?;
+            if table.is_in_partition_tree() {
+                self.stage_in_partition(table, row, values, meter)?;
+            } else {
+                self.claim_primary_key(table, &target, &row, values, meter)?;
+                self.stage_proposed(&target, row)?;
+            }
             // While there are only inserts, no later row can resolve a duplicate, so report it now.
             if old.is_none()
                 && self.statement.requested.as_ref().is_none_or(|it| it.has_only_inserts)
@@ -288,7 +300,11 @@ impl OverlayHost<'_, '_> {
         } else if let Some(old) = old {
             let old = self.read_stored(table, old)?;
             self.charge_and_authorize_write(table, Some(&old), None, meter)?;
-            self.stage_deletion(target.id, old);
+            if table.is_in_partition_tree() {
+                self.delete_from_partition(table, old)?;
+            } else {
+                self.stage_deletion(target.id, old);
+            }
         }
         self.statement.last_target = Some(target);
         match &mut self.statement.requested {
@@ -319,7 +335,7 @@ impl OverlayHost<'_, '_> {
 
     /// Fails if another row has the primary key of `row`. If the key has changed, deletes the
     /// document under the former ID.
-    fn claim_primary_key(
+    pub(super) fn claim_primary_key(
         &mut self,
         table: &MappedTable,
         target: &TargetCollection,
@@ -351,7 +367,7 @@ impl OverlayHost<'_, '_> {
     }
 
     /// Validates the ID and the schema of `row`, stages it, and records it for the key checks.
-    fn stage_proposed(
+    pub(super) fn stage_proposed(
         &mut self,
         target: &TargetCollection,
         row: ProposedRow,
@@ -373,7 +389,9 @@ impl OverlayHost<'_, '_> {
             has_callers_id = !request.is_id_generated;
             // The request's own `target` records that its fields were validated against the schema.
             // Use it to skip a second validation if they are unchanged.
-            if row.unvalidated_fields.as_ref() == Some(&request.sent.fields) {
+            if row.unvalidated_fields.as_ref() == Some(&request.sent.fields)
+                && request.target.id == target.id
+            {
                 target = &request.target;
             }
         } else if !self.statement.constraints.is_cascading {

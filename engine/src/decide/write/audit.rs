@@ -11,9 +11,7 @@ use std::sync::Arc;
 use aerodb_proto as proto;
 use proto::command::Op;
 use proto::operation::Action;
-use proto::{
-    AuditScope, Collection, Command, Effect, NewDocument, Operation, SystemCollection, Transaction,
-};
+use proto::{Collection, Command, Effect, NewDocument, Operation, SystemCollection, Transaction};
 use serde::{Deserialize, Serialize};
 
 use super::target::TargetCollection;
@@ -182,13 +180,14 @@ pub(in crate::decide) fn count_hidden_writes(
     let mut writes = BTreeMap::new();
     for id in overlay.hidden.list_marked() {
         if let Some(table) = overlay.catalog().by_id(id)
-            && (table.audit() != AuditScope::None || table.name == USERS.name)
+            && (overlay.catalog().audits_writes(table) || table.name == USERS.name)
             && let Some(mark_revision) = overlay.hidden.find_mark_revision(id)
             && overlay.detached.is_some()
         {
             let mut found = DocumentWrites { collection: table.name.clone(), ..Default::default() };
             let add = |row: &str, existed: bool, exists: bool| {
-                if table.audit() != AuditScope::None || overlay.sql.audited_users.contains(row) {
+                if overlay.catalog().audits_writes(table) || overlay.sql.audited_users.contains(row)
+                {
                     found.add(row, existed, exists);
                 }
             };
@@ -208,7 +207,7 @@ pub(in crate::decide) fn count_staged_writes(
 ) -> Result<BTreeMap<u32, DocumentWrites>, Error> {
     let mut writes = BTreeMap::new();
     let tables = collections.iter().filter_map(|id| overlay.catalog().by_id(*id));
-    for table in tables.filter(|table| table.audit() != AuditScope::None) {
+    for table in tables.filter(|table| overlay.catalog().audits_writes(table)) {
         let mut found = DocumentWrites { collection: table.name.clone(), ..Default::default() };
         let cleared = if overlay.hidden.has_marked(table.id) { before_clears } else { None };
         for (_, id, has_base, exists) in overlay.staged_documents().filter(|it| it.0 == table.id) {
@@ -282,7 +281,10 @@ pub(in crate::decide) fn record_document_writes(
             Some(last) if last.0 == collection => last,
             _ => {
                 let found = writer.overlay.catalog().by_id(collection);
-                *last.insert((collection, found.filter(|it| it.audit() != AuditScope::None)))
+                *last.insert((
+                    collection,
+                    found.filter(|it| writer.overlay.catalog().audits_writes(it)),
+                ))
             }
         };
         // The users in `audited_users` are audited even if their collection is not.

@@ -165,7 +165,8 @@ impl<'a> LookupHost<'a> {
                 // Record the ID of the underlying collection. A SQL table over a system collection
                 // can have a different ID.
                 let stored_in = current.scans.catalog().get(&table.collection);
-                reads.lock().insert(stored_in.map_or(table.id(), |collection| collection.id));
+                let id = stored_in.map_or(table.id(), |collection| collection.id);
+                reads.lock().extend(current.scans.catalog().list_with_partitions(id));
                 current.scans
             }
             _ => self.run.scans,

@@ -509,6 +509,11 @@ impl StateView {
             return self.list_groups(collection, query, grouping, expired).map(from_json);
         }
         query.check_rank_names(collection)?;
+        if collection.is_partitioned() && query.order.is_ranked() {
+            let problem = "a partitioned table cannot be ordered by `_relevance` or \
+                           `_distance`: query a partition, or use SQL";
+            return Err(QueryError::InvalidOrder(problem.to_owned()));
+        }
         if !query.excerpts.is_empty() {
             return self.list_with_excerpts(collection, query, expired).map(from_json);
         }
@@ -531,7 +536,7 @@ impl StateView {
         let query = &*query.bind_to_collection(collection);
         let page_start = self.find_page_start(collection, query)?;
         // At earlier revisions, many former entries may have to be skipped.
-        if page_start.1 < self.revision() {
+        if page_start.1 < self.revision() || collection.is_partitioned() {
             return Ok(None);
         }
         let plan = self.plan_without_recording(collection, query, page_start.1)?;
@@ -558,7 +563,9 @@ impl StateView {
         let run = QueryRun::new(self, collection, query, revision, expired, &actual);
         let (counter, alternative) = (plan.counter.as_ref(), plan.alternative.as_ref());
         let run = QueryRun { start, counter, alternative, ..run };
-        let ListResult { items, next, count } = if plan.access.is_ordered() {
+        let ListResult { items, next, count } = if collection.is_partitioned() {
+            run.read_partitioned_page()?
+        } else if plan.access.is_ordered() {
             run.read_ordered_page(&plan.access)?
         } else {
             run.read_sorted_page(&plan.access)?
@@ -576,17 +583,22 @@ impl StateView {
     /// # Errors
     /// When the storage fails.
     pub fn has_documents(&self, collection: &Collection) -> Result<bool, QueryError> {
-        Ok(self.counts(collection)?.documents > 0)
+        Ok(self.count_documents(collection)? > 0)
     }
 
-    /// Statistics of a collection, maintained with every write.
+    /// Statistics of a collection, maintained with every write. The documents of partitions count
+    /// for their parent too, but not their bytes.
     ///
     /// # Errors
     /// When the storage fails.
     pub fn stats(&self, collection: &Collection) -> Result<CollectionStats, QueryError> {
         let counts = self.counts(collection)?;
         let history_bytes = self.history_bytes(collection)?;
-        Ok(CollectionStats { documents: counts.documents, bytes: counts.bytes, history_bytes })
+        Ok(CollectionStats {
+            documents: self.count_documents(collection)?,
+            bytes: counts.bytes,
+            history_bytes,
+        })
     }
 }
 

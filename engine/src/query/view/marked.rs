@@ -51,7 +51,12 @@ impl StateView {
     pub fn exclude_hidden_batches(&self, collection: &Collection, revision: u64) -> u64 {
         match self.find_marked_read(collection.id) {
             Some(MarkedRead::Before(before)) => revision.min(before),
-            Some(MarkedRead::OwnWrites(_)) | None => revision,
+            Some(MarkedRead::OwnWrites(_)) => revision,
+            None if self.marked.is_none() => revision,
+            None => {
+                let partitions = self.list_partitions(collection).into_iter();
+                partitions.fold(revision, |revision, it| self.exclude_hidden_batches(it, revision))
+            }
         }
     }
 

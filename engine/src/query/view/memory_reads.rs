@@ -119,7 +119,11 @@ impl StateView {
             && query.excerpts.is_empty()
             && query.grouping.is_none()
             && !query.order.is_ranked();
-        if !is_short || !is_plain || self.catalog.indexes(collection.id).len() > INDEXES_MAX {
+        if !is_short
+            || !is_plain
+            || collection.is_partitioned()
+            || self.catalog.indexes(collection.id).len() > INDEXES_MAX
+        {
             return Ok(None);
         }
         // Pass an expired deadline: the scan gives up at its first check, after a few hundred

@@ -19,6 +19,7 @@ mod maintenance;
 mod marked;
 mod memory_reads;
 mod notifications;
+mod partitions;
 pub(crate) mod plan;
 mod policies;
 mod predicates;
@@ -318,6 +319,10 @@ impl StateView {
         id: &str,
         revision: Option<u64>,
     ) -> Result<Option<StoredDocument<Body>>, QueryError> {
+        if revision.is_none() && collection.is_partitioned() {
+            let mut partitions = self.list_partitions(collection).into_iter();
+            return partitions.find_map(|it| self.get_as(it, id, None).transpose()).transpose();
+        }
         let requested = revision.unwrap_or_else(|| self.settled_revision(collection));
         let found = if revision.is_some() || requested < self.revision() {
             let revision = self.readable_revision(collection, requested)?;
@@ -334,7 +339,9 @@ impl StateView {
         if let Some(MarkedRead::OwnWrites(latest)) = self.find_marked_read(collection.id) {
             return latest;
         }
-        self.catalog.settled_revision(collection.id, self.revision())
+        let own = self.catalog.settled_revision(collection.id, self.revision());
+        let partitions = self.catalog.list_partitions(collection.id).into_iter();
+        partitions.map(|it| self.settled_revision(it)).fold(own, u64::min)
     }
 
     /// Whether an API key exists whose [`api_key_id`] is `key_id`.
@@ -367,6 +374,9 @@ impl StateView {
 
     fn document(&self, collection: u32, id: &[u8]) -> Result<Option<DocumentRecord>, QueryError> {
         let found = self.read_stored_document(&keys::doc(collection, id))?;
+        if found.is_none() {
+            return self.search_partitions(collection, |partition| self.document(partition, id));
+        }
         Ok(self.catalog.upgrade_record(collection, found)?)
     }
 
@@ -469,6 +479,9 @@ impl StateView {
         } else {
             self.catalog.settled_revision(collection.id, revision)
         };
+        if collection.is_partitioned() && revision < self.revision() {
+            self.check_partitions_readable(collection, revision)?;
+        }
         match self.check_retained(collection, revision) {
             Err(QueryError::Compacted { .. })
                 if self.pins()?.of(collection.id).contains(&revision) =>

@@ -869,7 +869,7 @@ impl LockHost for ReadingHost<'_> {
             && self.report.is_none()
             && let Ok(mapped) = self.schema.mapped(table)
         {
-            self.locked_collections.insert(mapped.id());
+            self.locked_collections.extend(self.view.catalog.list_with_partitions(mapped.id()));
         }
         let aerodb_sql::LockCall::Advisory(key, mode, _, policy) = call else { return Ok(true) };
         if self.lock_use == AdvisoryLockUse::Unused {

@@ -27,6 +27,9 @@ impl StateView {
             collection.full_scans_forbidden
                 || self.counts(collection).is_ok_and(|it| it.documents > SCANNED_VECTORS_MAX)
         };
+        if collection.is_partitioned() {
+            return false;
+        }
         let indexes = self.catalog.indexes(collection.id).iter();
         let mut indexes = indexes.filter(|it| it.serves(self.revision()) && it.filter.is_none());
         indexes.any(|index| match (&index.search, &search.kind) {

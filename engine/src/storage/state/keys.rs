@@ -53,6 +53,7 @@ const HIDDEN_UNDO: u8 = b'u';
 const BATCH_PART: u8 = b'P';
 const SQL_OBJECT: u8 = b'q';
 const GENERATIONS: u8 = b'g';
+const PARTITION_REVISIONS: u8 = b'a';
 
 fn key(parts: &[&[u8]]) -> Vec<u8> {
     parts.concat()
@@ -306,6 +307,12 @@ pub(crate) fn counter_collection(key: &[u8]) -> Option<u32> {
         [COLLECTION_COUNTS | INDEX_COUNTS, rest @ ..] => Some(doc_collection(rest)),
         _ => None,
     }
+}
+
+/// The [`aerodb_proto::PartitionRevisions`] of the collection `name`. A partition knows its parent
+/// only by name.
+pub(crate) fn partition_revisions(name: &str) -> Vec<u8> {
+    key(&[&[PARTITION_REVISIONS], name.as_bytes()])
 }
 
 /// A collection's [`aerodb_proto::CollectionMarks`].

@@ -73,7 +73,7 @@ impl Definition {
             .filter(|pair| pair[1].is("."))
             .filter_map(|pair| pair[0].name())
             .collect();
-        let partitions = model.tables().get(&self.parent)?.list_partitions();
+        let partitions = model.tables().get(&self.parent)?.list_shared_partitions();
         partitions
             .map(|FullName { name, .. }| name)
             .find(|name| qualifiers.contains(name.as_str()))

@@ -147,7 +147,7 @@ impl DefinitionModel {
                     visit(DefinitionKind::Index, key, &index.name, source);
                 }
             }
-            let holders = table.list_partitions().chain([key]);
+            let holders = table.list_shared_partitions().chain([key]);
             for inert in holders.flat_map(|holder| self.list_inert_parts(holder)) {
                 for source in inert.expressions.iter().filter(|source| !source.is_empty()) {
                     visit(DefinitionKind::Inert(inert.part.kind), key, &inert.part.name, source);

@@ -96,7 +96,6 @@ impl DefinitionReader {
                 .iter()
                 .try_for_each(|FullName { name: schema, .. }| self.require_known_schema(schema))?;
         }
-        self.warn_of_partitions(&objects, target, change);
         match target {
             GrantTarget::Schema => self.change_schema_usage(&objects, change),
             GrantTarget::AllTables => {
@@ -122,7 +121,8 @@ impl DefinitionReader {
             _ => {
                 self.change_sequence_privileges(change, |key| objects.contains(key))?;
                 objects.retain(|key| !self.model.sequences().contains_key(key));
-                objects.retain(|key| self.model.find_parent(key).is_none());
+                objects.retain(|key| self.model.find_shared_table(key).is_none());
+                self.warn_of_partitions(&objects, change);
                 self.change_table_privileges(objects, change)
             }
         }

@@ -5,6 +5,7 @@ use aerodb_sql::{FullName, SqlResult};
 use super::change::{PrivilegeChange, read_roles};
 use super::target::GrantTarget;
 use crate::commands::reader::DefinitionReader;
+use crate::derivation::partitions::CLIENT_GRANTEES;
 use crate::model::names::EXTENSIONS_SCHEMA;
 use crate::model::roles::is_internal_role;
 use crate::model::table_parts::ROW_OPERATIONS;
@@ -63,24 +64,17 @@ impl DefinitionReader {
         }
     }
 
-    /// Reports a grant that covers a partition, by its name or by its schema.
-    pub(super) fn warn_of_partitions(
-        &mut self,
-        objects: &[FullName],
-        target: GrantTarget,
-        change: &PrivilegeChange,
-    ) {
-        let covers_partition = |key: &FullName| match target {
-            GrantTarget::Table => self.model.find_parent(key).is_some(),
-            GrantTarget::AllTables => {
-                let mut tables = self.model.tables().values();
-                tables.any(|table| table.list_partitions().any(|it| it.schema == key.name))
-            }
-            _ => false,
+    /// Reports a grant of a partition to clients.
+    pub(super) fn warn_of_partitions(&mut self, tables: &[FullName], change: &PrivilegeChange) {
+        let is_partition = |key: &FullName| {
+            self.model.tables().get(key).is_some_and(|it| it.partition_of.is_some())
         };
-        if change.is_granted && !change.roles.is_empty() && objects.iter().any(covers_partition) {
-            let message = "grants on partitions have no effect, and dumps omit them; roles must \
-                           use the partitioned table";
+        if change.is_granted
+            && change.roles.iter().any(|role| CLIENT_GRANTEES.contains(&role.as_str()))
+            && tables.iter().any(is_partition)
+        {
+            let message = "grants on partitions have no effect for clients, which must use the \
+                           partitioned table";
             self.notify("warning", message.to_owned());
         }
     }

@@ -172,9 +172,12 @@ impl LoginChange<'_> {
     /// statement, if it exists then. A new object that has no owner yet is accepted.
     fn require_owned(&self, object: &ObjectName) -> SqlResult<()> {
         let find_owner = |model: &'_ DefinitionModel| {
-            let parent =
-                if let ObjectName::Relation(key) = object { model.find_parent(key) } else { None };
-            let parent = parent.map(ObjectName::Relation);
+            let parent = if let ObjectName::Relation(key) = object {
+                model.find_shared_table(key)
+            } else {
+                None
+            };
+            let parent = parent.map(|(key, _)| ObjectName::Relation(key.clone()));
             model.find_owner(parent.as_ref().unwrap_or(object)).map(str::to_owned)
         };
         let former = find_owner(self.before);
@@ -275,8 +278,10 @@ impl LoginChange<'_> {
                 self.require_type(named)?;
             }
         }
-        for partition in table.list_partitions().filter(|it| !former.has_partition(it)) {
-            self.require_schema(&partition.schema, "create")?;
+        if table.partition_of != former.partition_of {
+            for link in table.partition_of.iter().chain(&former.partition_of) {
+                self.require_owned_relation(&link.parent)?;
+            }
         }
         Ok(())
     }

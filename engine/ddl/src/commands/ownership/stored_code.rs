@@ -38,7 +38,7 @@ pub(super) fn require_select(
     grantees: &BTreeSet<&str>,
     key: &FullName,
 ) -> SqlResult<()> {
-    let table = model.find_parent(key).unwrap_or_else(|| key.clone());
+    let table = key.clone();
     if grantees.contains(aerodb_sql::READ_ALL_ROLE) && model.is_open_to_readers(&table) {
         return Ok(());
     }

@@ -14,6 +14,8 @@ pub(crate) use access::decode_roles;
 pub(crate) use elements::encode_policy;
 pub(crate) use identities::{decode_identities, decode_object, encode_identity};
 pub(crate) use shared::{decode_shared, encode_shared};
-pub(crate) use tables::{decode_index, decode_table, encode_partitioning, encode_table};
+pub(crate) use tables::{
+    decode_index, decode_table, encode_link, encode_partitioning, encode_table,
+};
 pub(crate) use translations::TRANSLATOR_VERSION;
 pub use translations::{decode_translation, encode_translation};

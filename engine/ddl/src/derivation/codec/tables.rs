@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_engine::partitions::{decode_bound, decode_link};
 use aerodb_proto::sql_column_declaration::Source;
 use aerodb_proto::sql_partition::{Bound, HashBound, ListBound, RangeBound};
 use aerodb_proto::{
     SqlColumnDeclaration, SqlForeignKeyDeclaration, SqlIndexDeclaration, SqlIndexKey, SqlPartition,
-    SqlPartitioning, SqlTableDeclaration, SqlTiming,
+    SqlPartitionLink, SqlPartitioning, SqlTableDeclaration, SqlTiming,
 };
 use aerodb_sql::{FullName, SqlResult};
 
@@ -16,12 +17,13 @@ use super::elements::{
     encode_check, encode_name, encode_policy, encode_sequences, encode_type,
 };
 use crate::model::collations::{ColumnCollation, NamedCollation};
-use crate::model::partitions::{PartitionBound, TablePartitioning};
+use crate::model::partitions::{PartitionBound, PartitionLink, TablePartitioning};
 use crate::model::table_parts::{ConstraintTiming, ForeignKey, IntegerForm};
 use crate::model::{
     DefinitionModel, IndexKey, ModelColumn, ModelIndex, ModelTable, TableDeclaration, ValueSource,
 };
 use crate::rendering::has_meaningful_class;
+use crate::rendering::partitions::render_tests;
 
 pub(crate) fn encode_table(
     model: &DefinitionModel,
@@ -37,6 +39,7 @@ pub(crate) fn encode_table(
         indexes,
         checks,
         partitioning,
+        partition_of,
         has_row_security,
         is_published,
         has_full_identity,
@@ -63,6 +66,7 @@ pub(crate) fn encode_table(
         indexes: indexes.iter().map(encode_index).collect(),
         checks: checks.iter().map(encode_check).collect(),
         partitioning: partitioning.as_ref().map(encode_partitioning),
+        partition_of: partition_of.as_ref().map(encode_link),
         has_row_security: *has_row_security,
         is_published: *is_published,
         has_full_identity: *has_full_identity,
@@ -90,6 +94,7 @@ pub(crate) fn decode_table(
         indexes,
         checks,
         partitioning,
+        partition_of,
         has_row_security,
         is_published,
         has_full_identity,
@@ -114,6 +119,7 @@ pub(crate) fn decode_table(
         indexes: indexes.iter().map(decode_index).collect::<SqlResult<_>>()?,
         checks: checks.iter().map(decode_check).collect(),
         partitioning: partitioning.as_ref().map(decode_partitioning).transpose()?,
+        partition_of: partition_of.as_ref().map(decode_link),
         has_row_security: *has_row_security,
         is_published: *is_published,
         has_full_identity: *has_full_identity,
@@ -359,54 +365,50 @@ fn decode_index_key(record: SqlIndexKey) -> SqlResult<IndexKey> {
     Ok(IndexKey { source, is_expression, is_descending, operator_class, is_collated, collation })
 }
 
+fn encode_partition(name: &FullName, bound: &PartitionBound) -> SqlPartition {
+    let bound = match bound.clone() {
+        PartitionBound::Default => None,
+        PartitionBound::List(values) => Some(Bound::List(ListBound { values })),
+        PartitionBound::Range { from, to } => Some(Bound::Range(RangeBound { from, to })),
+        PartitionBound::Hash { modulus, remainder } => {
+            Some(Bound::Hash(HashBound { modulus, remainder }))
+        }
+    };
+    SqlPartition { name: Some(encode_name(name)), bound, condition: String::new() }
+}
+
+pub(crate) fn encode_link(link: &PartitionLink) -> SqlPartitionLink {
+    SqlPartitionLink {
+        partition: Some(encode_partition(&link.parent, &link.bound)),
+        collection: String::new(),
+    }
+}
+
 pub(crate) fn encode_partitioning(partitioning: &TablePartitioning) -> SqlPartitioning {
-    let TablePartitioning {
-        method,
-        key,
-        bounds,
-        unique_keys: _,
-        not_null_columns: _,
-        has_dropped: _,
-        added: _,
-    } = partitioning.clone();
-    let partitions = bounds.into_iter().map(|(name, bound)| {
-        let condition = bound.render_tests(&key).join(" or ");
-        let bound = match bound {
-            PartitionBound::Default => None,
-            PartitionBound::List(values) => Some(Bound::List(ListBound { values })),
-            PartitionBound::Range { from, to } => Some(Bound::Range(RangeBound { from, to })),
-            PartitionBound::Hash { modulus, remainder } => {
-                Some(Bound::Hash(HashBound { modulus, remainder }))
-            }
-        };
-        SqlPartition { name: Some(encode_name(&name)), bound, condition }
+    let TablePartitioning { method, key, storage, shared_bounds } = partitioning;
+    let partitions = shared_bounds.iter().map(|(name, bound)| SqlPartition {
+        condition: render_tests(bound, key).join(" or "),
+        ..encode_partition(name, bound)
     });
-    let partitions = partitions.collect();
-    SqlPartitioning { method: method.to_owned(), key, partitions }
+    SqlPartitioning {
+        method: (*method).to_owned(),
+        key: key.clone(),
+        partitions: partitions.collect(),
+        storage: (*storage).into(),
+        key_parts: Vec::new(),
+    }
 }
 
 fn decode_partitioning(record: &SqlPartitioning) -> SqlResult<TablePartitioning> {
-    let SqlPartitioning { method, key, partitions } = record.clone();
-    let mut bounds = BTreeMap::new();
-    for SqlPartition { name, bound, condition: _ } in partitions {
-        let bound = match bound {
-            None => PartitionBound::Default,
-            Some(Bound::List(ListBound { values })) => PartitionBound::List(values),
-            Some(Bound::Range(RangeBound { from, to })) => PartitionBound::Range { from, to },
-            Some(Bound::Hash(HashBound { modulus, remainder })) => {
-                PartitionBound::Hash { modulus, remainder }
-            }
-        };
-        bounds.insert(decode_name(name.as_ref())?, bound);
+    let mut shared_bounds = BTreeMap::new();
+    for partition in &record.partitions {
+        shared_bounds.insert(decode_name(partition.name.as_ref())?, decode_bound(partition));
     }
-    let method = decode_keyword(&method, &["hash", "list", "range"])?;
+    let method = decode_keyword(&record.method, &["hash", "list", "range"])?;
     Ok(TablePartitioning {
         method,
-        key,
-        bounds,
-        unique_keys: Vec::new(),
-        not_null_columns: Vec::new(),
-        has_dropped: false,
-        added: Vec::new(),
+        key: record.key.clone(),
+        storage: record.storage(),
+        shared_bounds,
     })
 }

@@ -31,11 +31,10 @@ fn measure_rows(call: &FunctionCall<'_>, relation: &RelationEntry) -> SqlResult<
         call.printer_units.set((bytes / MEASURED_BYTES_PER_UNIT) as usize);
         return Ok(bytes);
     }
-    let root = call.catalog.find_root(relation);
-    let Some(table) = call.catalog.compiled.table(root.schema(), root.name()) else { return Ok(0) };
-    let partition_count =
-        call.catalog.find_table(root).map_or(0, |it| it.list_partitions().count());
-    Ok((call.measure_table)(table.definition.id)?.div_ceil(partition_count.max(1) as u64))
+    let Some(table) = call.catalog.compiled.table(relation.schema(), relation.name()) else {
+        return Ok(0);
+    };
+    (call.measure_table)(table.definition.id)
 }
 
 /// Estimates the size of an index, which is not tracked, as the table's size times the fraction of

@@ -43,11 +43,14 @@ impl CatalogSnapshot {
     }
 
     /// Whether `constraint` was declared with a clause such as `NOT VALID`. For a partition, the
-    /// clause is looked up on the partitioned table.
+    /// clause is also looked up on the partitioned table.
     pub(crate) fn has_clause(&self, constraint: &ConstraintEntry, kind: AnnotationKind) -> bool {
         let part = ObjectPart::new(PartKind::Constraint, &constraint.name);
-        self.find_relation(&constraint.parent)
-            .is_some_and(|table| self.has_annotation(&self.find_root(table).key, &part, kind))
+        self.find_relation(&constraint.parent).is_some_and(|table| {
+            [table, self.find_root(table)]
+                .iter()
+                .any(|it| self.has_annotation(&it.key, &part, kind))
+        })
     }
 
     /// Whether `relation` is `UNLOGGED`. Indexes and owned sequences follow their table.

@@ -107,12 +107,19 @@ impl CatalogSnapshot {
 
     fn collect_columns(&self, relation: &RelationEntry) -> Vec<ColumnEntry> {
         let key = &relation.key;
-        // An index or a partition takes its columns from its table. Others are their own root.
-        let root = self.find_root(relation);
         if let Some(index) = &relation.index {
-            self.collect_index_columns(root, index)
-        } else if let Some(table) = self.find_table(root) {
-            self.collect_table_columns(root, table)
+            self.collect_index_columns(self.find_root(relation), index)
+        } else if let Some(table) = self.find_table(relation) {
+            let mut table = table.clone();
+            // A partition shares the identity columns of its parent.
+            if let Some((_, parent)) = self.model.find_parent(&table) {
+                for (own, original) in table.columns.iter_mut().zip(&parent.columns) {
+                    if matches!(original.source, ValueSource::Identity { .. }) {
+                        own.source = original.source.clone();
+                    }
+                }
+            }
+            self.collect_table_columns(relation, &table)
         } else if let Some(fields) = self.model.composite_types().get(key) {
             number_columns(
                 fields

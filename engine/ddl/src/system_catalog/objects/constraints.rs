@@ -93,9 +93,8 @@ impl CatalogSnapshot {
         self.linked_tables.get_or_init(|| {
             let mut linked = BTreeSet::new();
             for (key, table) in self.model.tables() {
-                linked.extend(table.foreign_keys.iter().flat_map(|it| {
-                    [it.partition.as_ref().unwrap_or(key).clone(), it.table.clone()]
-                }));
+                linked
+                    .extend(table.list_whole_keys().flat_map(|it| [key.clone(), it.table.clone()]));
             }
             linked
         })
@@ -117,9 +116,7 @@ impl CatalogSnapshot {
                 add(&index.name, ConstraintKind::Key { index_oid, index: index.clone() });
             }
         }
-        // A partition reports the foreign keys and checks of its partitioned table.
-        let defining = if relation.is_partition() { self.find_root(relation) } else { relation };
-        if let Some(table) = self.find_table(defining) {
+        if let Some(table) = self.find_table(relation) {
             let describe = |declared: &ForeignKey| {
                 let mut key = declared.clone();
                 if key.referred.is_empty()
@@ -132,15 +129,9 @@ impl CatalogSnapshot {
             for key in table.list_whole_keys() {
                 add(&key.name, describe(key));
             }
-            // `BOUNDS_CHECK` implements partition bounds, and has no counterpart in PostgreSQL.
+            // The check of a shared table has no counterpart in PostgreSQL.
             for check in table.checks.iter().filter(|check| check.name != BOUNDS_CHECK) {
                 add(&check.name, ConstraintKind::Check(check.clone()));
-            }
-            // Its own keys follow the inherited constraints.
-            for key in &table.foreign_keys {
-                if key.partition.as_ref() == Some(&relation.key) {
-                    add(&key.name, describe(key));
-                }
             }
         }
         entries
@@ -169,7 +160,7 @@ impl CatalogSnapshot {
             ConstraintKind::Foreign(key) => key.columns.clone(),
             ConstraintKind::Check(check) => {
                 let mut names = Vec::new();
-                let relation = self.find_relation(&constraint.parent).map(|it| self.find_root(it));
+                let relation = self.find_relation(&constraint.parent);
                 let Some(table) = relation.and_then(|it| self.find_table(it)) else { return names };
                 let mut references = list_row_references(&check.expression).unwrap_or_default();
                 references.sort_by_key(|used| used.bytes.start);

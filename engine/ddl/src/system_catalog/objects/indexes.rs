@@ -73,14 +73,10 @@ impl CatalogSnapshot {
             // A table that SQL created. The `INCLUDE` columns of its constraints are annotations.
             indexes = table.list_declared_indexes();
             for index in indexes.iter_mut().filter(|index| index.is_constraint) {
-                let part = ObjectPart::new(PartKind::Index, &index.name);
                 let included =
-                    self.find_annotation(&relation.key, &part, AnnotationKind::IncludedColumns);
+                    self.find_index_clause(relation, index, AnnotationKind::IncludedColumns);
                 index.included = included.unwrap_or_default().to_vec();
             }
-        } else if relation.is_partition() {
-            indexes = self.model.list_inherited_indexes(&relation.key);
-            indexes.extend(self.model.list_inert_indexes(&relation.key));
         } else if relation.kind.is_table()
             && let Some(table) = self.compiled.table(schema, name)
         {
@@ -112,31 +108,27 @@ impl CatalogSnapshot {
     /// The index of a partitioned table from which a partition has inherited `index`.
     pub(crate) fn find_parent_index(&self, index: &RelationEntry) -> Option<Oid> {
         let table = self.find_root(index);
-        let position = table.index_oids.iter().position(|oid| *oid == index.oid)?;
-        self.relations().get(table.parent?)?.index_oids.get(position).copied()
+        let original = self.model.find_original(self.find_table(table)?, index.name())?;
+        let parent = self.relations().get(table.parent?)?;
+        self.list_indexes(parent)
+            .into_iter()
+            .find(|(_, it)| it.name == original)
+            .map(|(oid, _)| oid)
     }
 
-    /// Returns the recorded values of the clause `kind` of `index`. A partition's index takes them
-    /// from the index at the same position in the parent table.
+    /// Returns the recorded values of the clause `kind` of `index`. An inherited index takes them
+    /// from its original.
     fn find_index_clause(
         &self,
         table: &RelationEntry,
         index: &ModelIndex,
         kind: AnnotationKind,
     ) -> Option<&[String]> {
-        let root = self.find_root(table);
-        let position =
-            self.list_indexes(table).iter().position(|(_, own)| own.name == index.name)?;
-        let root_indexes = self.list_indexes(root);
-        // The partition's own indexes follow the inherited ones.
-        let Some((_, declared)) = root_indexes.get(position) else {
-            return self.find_annotation(
-                &table.key,
-                &ObjectPart::new(PartKind::Index, &index.name),
-                kind,
-            );
-        };
-        self.find_annotation(&root.key, &ObjectPart::new(PartKind::Index, &declared.name), kind)
+        let inherited = self.find_table(table).and_then(|it| {
+            Some((self.model.find_parent(it)?.0, self.model.find_original(it, &index.name)?))
+        });
+        let (key, name) = inherited.unwrap_or_else(|| (&table.key, index.name.clone()));
+        self.find_annotation(key, &ObjectPart::new(PartKind::Index, &name), kind)
     }
 
     /// Returns the options of the key at `position`, with defaults for those that were not written.

@@ -8,9 +8,7 @@ use aerodb_sql::{FullName, MATERIALIZED_SCHEMA};
 use super::columns::ColumnEntry;
 use super::namespaces::{CLOSED_SCHEMAS, SearchPath, print_name};
 use super::{ObjectDirectory, derive_oid};
-use crate::model::{
-    AnnotationKind, ModelIndex, ModelTable, ModelView, ObjectName, ObjectPart, PartKind, is_key,
-};
+use crate::model::{ModelIndex, ModelTable, ModelView, ObjectName, PartKind, is_key};
 use crate::system_catalog::declarations::{Oid, list_declarations};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
@@ -146,26 +144,17 @@ impl CatalogSnapshot {
         for (key, table) in model.tables() {
             let kind = if model.find_query_view(key).is_some() {
                 RelationKind::MaterializedView
-            } else if table.partitioning.is_some() {
+            } else if table.is_partitioned() {
                 RelationKind::PartitionedTable
             } else {
                 RelationKind::Table
             };
             let has_row_security = table.has_row_security;
-            let entry = RelationEntry { has_row_security, ..describe(key, kind) };
-            let parent = Some(entry.oid);
-            entries.push(entry);
-            for partition in table.partitioning.iter().flat_map(|it| it.bounds.keys()) {
-                entries.push(RelationEntry {
-                    parent,
-                    has_row_security: self.has_annotation(
-                        partition,
-                        &ObjectPart::WHOLE,
-                        AnnotationKind::RowSecurity,
-                    ),
-                    ..describe(partition, RelationKind::Table)
-                });
-            }
+            let parent = table
+                .partition_of
+                .as_ref()
+                .map(|it| self.find_part_oid(&it.parent, PartKind::Whole, ""));
+            entries.push(RelationEntry { has_row_security, parent, ..describe(key, kind) });
         }
 
         for name in model.native_collections.keys() {

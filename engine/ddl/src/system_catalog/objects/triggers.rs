@@ -147,16 +147,18 @@ impl CatalogSnapshot {
     /// Returns the triggers and rules of `relation`. A partition inherits its parent's row
     /// triggers.
     fn parse_triggers(&self, relation: &RelationEntry) -> Vec<TriggerEntry> {
-        if relation.is_partition() {
-            let all = self.list_triggers(self.find_root(relation)).into_iter();
-            let inherited = all.filter(|trigger| trigger.is_per_row).map(|trigger| TriggerEntry {
+        let parents = if relation.is_partition() {
+            self.list_triggers(self.find_root(relation))
+        } else {
+            Vec::new()
+        };
+        let inherited =
+            parents.into_iter().filter(|trigger| trigger.is_per_row).map(|trigger| TriggerEntry {
                 oid: self.find_part_oid(&relation.key, PartKind::Trigger, &trigger.name),
                 parent: trigger.oid,
                 table: relation.key.clone(),
                 ..trigger
             });
-            return inherited.collect();
-        }
         let FullName { schema, name } = &relation.key;
         let view = self.compiled.view(schema, name).map(|view| &view.table);
         let table = view.or_else(|| self.compiled.table(schema, name));
@@ -166,7 +168,7 @@ impl CatalogSnapshot {
                 oid: self.find_part_oid(&relation.key, PartKind::Trigger, trigger.name()),
                 ..TriggerEntry::parse(&trigger.into()).expect("a trigger that has compiled")
             });
-        entries.collect()
+        inherited.chain(entries).collect()
     }
 
     /// Returns the triggers of `relation`, except the internal ones for rules and materialized

@@ -162,7 +162,7 @@ impl CatalogPrinter<'_> {
 
     fn print_policy(&mut self, table: &RelationEntry, reference: TextReference) -> Option<String> {
         let catalog = self.catalog;
-        let policies = catalog.model.list_reported_policies(&table.key);
+        let policies = catalog.model.list_policies_on(&table.key);
         let policy = policies.iter().find(|it| {
             catalog.find_part_oid(&table.key, PartKind::Policy, &it.name) == reference.part
         })?;

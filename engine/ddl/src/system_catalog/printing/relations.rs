@@ -80,7 +80,7 @@ impl CatalogPrinter<'_> {
     pub(super) fn print_partition_bound(&mut self, partition: &RelationEntry) -> Option<String> {
         let table = self.catalog.find_root(partition);
         let partitioning = self.catalog.find_table(table)?.partitioning.as_ref()?;
-        let bound = partitioning.bounds.get(&partition.key)?;
+        let bound = &self.catalog.find_table(partition)?.partition_of.as_ref()?.bound;
         let keys = self.list_partition_keys(&table.key, partitioning);
         Some(self.print_bound(bound, &keys))
     }

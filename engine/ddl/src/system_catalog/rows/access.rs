@@ -76,7 +76,7 @@ fn list_policy_roles(policy: &PolicyStatement) -> Vec<&str> {
 
 /// Fills `pg_policy`.
 pub(super) fn add_policies(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
-    for policy in catalog.model.list_reported_policies(&relation.key).iter() {
+    for policy in catalog.model.list_policies_on(&relation.key) {
         let oid = catalog.find_part_oid(&relation.key, PartKind::Policy, &policy.name);
         let refer = |kind: TextKind| kind.of_part(relation.oid, oid);
         let command = match policy.operation.as_str() {
@@ -106,7 +106,7 @@ pub(super) fn add_named_policies(
     relation: &RelationEntry,
     rows: &mut RowSet,
 ) {
-    for policy in catalog.model.list_reported_policies(&relation.key).iter() {
+    for policy in catalog.model.list_policies_on(&relation.key) {
         let oid = catalog.find_part_oid(&relation.key, PartKind::Policy, &policy.name);
         let refer = |kind: TextKind| kind.of_part(relation.oid, oid);
         let mut roles = list_policy_roles(policy);

@@ -27,15 +27,17 @@ pub(super) fn add_constraints(
     relation: &RelationEntry,
     rows: &mut RowSet,
 ) {
-    // A partition has the constraints of its table, in the same order.
     let inherited = if relation.is_partition() {
         catalog.list_constraints(catalog.find_root(relation))
     } else {
         Vec::new()
     };
-    for (position, constraint) in catalog.list_constraints(relation).iter().enumerate() {
+    for constraint in &catalog.list_constraints(relation) {
         add_constraint(catalog, constraint, rows);
-        if let Some(parent) = inherited.get(position) {
+        let original = catalog
+            .find_table(relation)
+            .and_then(|it| catalog.model.find_original(it, &constraint.name));
+        if let Some(parent) = inherited.iter().find(|it| Some(&it.name) == original.as_ref()) {
             // PostgreSQL links inherited keys to their parent constraint, but not inherited checks.
             let is_check = matches!(parent.kind, ConstraintKind::Check(_));
             set_columns!(rows, {

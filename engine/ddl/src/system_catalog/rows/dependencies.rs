@@ -213,7 +213,7 @@ impl DependencyGraph<'_> {
 
     fn add_policies_and_triggers(&mut self, relation: &RelationEntry) {
         let catalog = self.catalog;
-        for policy in catalog.model.list_reported_policies(&relation.key).iter() {
+        for policy in catalog.model.list_policies_on(&relation.key) {
             let oid = catalog.find_part_oid(&relation.key, PartKind::Policy, &policy.name);
             let address = ObjectAddress::new("pg_policy", oid);
             self.link(address, "pg_class", relation.oid, AUTOMATIC);

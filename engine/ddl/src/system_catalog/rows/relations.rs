@@ -4,7 +4,6 @@ use aerodb_sql::{FullName, SqlStatement};
 
 use super::indexes::find_method_oid;
 use crate::model::inert_parts::decode_key;
-use crate::model::partitions::PartitionBound;
 use crate::model::{AnnotationKind, ObjectPart, PartKind};
 use crate::rendering::partitions::split_list;
 use crate::rendering::quote_key;
@@ -63,7 +62,6 @@ fn encode_replica_identity(catalog: &CatalogSnapshot, relation: &RelationEntry) 
 
 /// Fills `pg_class`.
 pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
-    let table = catalog.find_table(relation);
     let is_stored = matches!(relation.kind, RelationKind::Table | RelationKind::MaterializedView);
     let method = match &relation.index {
         Some(index) => find_method_oid(&index.method),
@@ -89,7 +87,6 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
         }
         print_owned_acl(catalog.find_relation_owner(relation), &grants)
     });
-    let partitioning = table.and_then(|table| table.partitioning.as_ref());
     let is_view = catalog.find_view(relation).is_some();
     let persistence = if relation.is_temporary() {
         "t"
@@ -112,7 +109,8 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
         relchecks: checks.count(),
         relhasrules: is_view || !catalog.list_rules(relation).is_empty(),
         relhastriggers: has_triggers(catalog, relation),
-        relhassubclass: partitioning.is_some_and(|it| !it.bounds.is_empty()),
+        relhassubclass: relation.kind == RelationKind::PartitionedTable
+            && !catalog.model.list_partitions(&relation.key).is_empty(),
         relrowsecurity: relation.has_row_security,
         relreplident: encode_replica_identity(catalog, relation),
         relispartition: relation.is_partition() || catalog.find_parent_index(relation).is_some(),
@@ -143,15 +141,14 @@ pub(super) fn add_partitioning(
     relation: &RelationEntry,
     rows: &mut RowSet,
 ) {
-    if let Some(partitioning) = catalog.find_table(relation).and_then(|it| it.partitioning.as_ref())
-    {
+    let table = catalog.find_table(relation).filter(|it| it.is_partitioned());
+    if let Some(partitioning) = table.and_then(|it| it.partitioning.as_ref()) {
         // The strategy is the first letter of `range`, `list` or `hash`.
         add_row!(rows, { partrelid: relation.oid, partstrat: &partitioning.method[..1] });
         let keys = split_list(&partitioning.key).unwrap_or_default();
         let names: Vec<_> = keys.iter().map(|key| decode_key(key).source).collect();
-        let mut bounds = partitioning.bounds.iter();
-        let default = bounds.find(|(_, bound)| matches!(bound, PartitionBound::Default));
-        let default = default.and_then(|(key, _)| catalog.find_relation(key));
+        let default = catalog.model.find_default_partition(&relation.key);
+        let default = default.and_then(|key| catalog.find_relation(key));
         set_columns!(rows, {
             partnatts: names.len(),
             partattrs: build_vector(catalog.list_numbers(relation, &names)),

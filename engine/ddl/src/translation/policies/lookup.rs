@@ -86,6 +86,9 @@ impl FilterTranslator<'_> {
             return Err(FilterObstacle::new(reason)
                 .advise("use `$auth` for the user's ID, email address, role and metadata"));
         };
+        if layout.declaration.is_partitioned() {
+            return Err(FilterObstacle::new("the subquery reads a partitioned table"));
+        }
         // Each nested subquery gives its row the next number, so `last_row` is the depth.
         if self.last_row >= SUBQUERY_DEPTH_MAX {
             return Err(FilterObstacle::new("subqueries are nested too deeply"));

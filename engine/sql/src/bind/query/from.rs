@@ -341,14 +341,9 @@ impl QueryBinder<'_> {
                 self.find_locking_clause(alias.map_or(&name.name, |it| &it.name));
             return self.bind_view(view, alias);
         }
-        let mut partition = None;
         let table = match temporary.map_or_else(|| catalog.find_readable_table(name, self.path), Ok)
         {
             Ok(table) => table,
-            Err(_) if let Some((table, at)) = self.find_partition(name) => {
-                partition = Some((table, at));
-                table
-            }
             Err(error) => {
                 if let Some(sequence) = self.bind_sequence(name, alias)? {
                     return Ok(sequence);
@@ -359,9 +354,6 @@ impl QueryBinder<'_> {
         };
         let mut relation =
             self.allocate_table(table, alias.map_or(&name.name, |alias| &alias.name))?;
-        let bounds = partition
-            .map(|(table, at)| self.bind_partition_bounds(table, at, &relation))
-            .transpose()?;
         relation.row_type = rename_fields(relation.row_type, alias)?;
         if table.is_system {
             self.note_system_catalog();
@@ -371,10 +363,7 @@ impl QueryBinder<'_> {
         // A locked table is scanned as for an update.
         let is_locked = self.find_locking_clause(&relation.name).is_some();
         let purpose = is_locked.then_some(RowOperation::Update);
-        let mut rows = scan_table(table, relation.base, purpose, self.reads_as_owner(table));
-        if let Some(bounds) = bounds {
-            rows = PlanNode::Filter(Box::new(rows), vec![bounds]);
-        }
+        let rows = scan_table(table, relation.base, purpose, self.reads_as_owner(table));
         Ok((rows, NameScope::from_relation(relation)))
     }
 

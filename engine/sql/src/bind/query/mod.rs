@@ -8,7 +8,6 @@ pub(super) mod column_names;
 pub(super) mod from;
 pub(super) mod grouping;
 pub(super) mod json_table;
-mod partitions;
 pub(super) mod row_locks;
 pub(super) mod select;
 pub(super) mod system_columns;

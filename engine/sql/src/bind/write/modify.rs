@@ -237,7 +237,6 @@ impl QueryBinder<'_> {
     ) -> PlanNode {
         if plan.operation != RowOperation::Delete {
             plan.view_checks.extend(self.build_view_check(target));
-            plan.partition_checks.extend(target.partition_bounds.clone());
         }
         self.require_view_privileges(target, Some(plan.operation));
         if plan.is_returned {
@@ -404,6 +403,7 @@ impl QueryBinder<'_> {
         let (excluded, mut scope) = (self.allocate_table(table, "excluded")?, target.clone());
         self.has_upsert = true;
         let mut bound = ConflictPlan {
+            has_target: !conflict.columns.is_empty() || conflict.constraint.is_some(),
             indexes,
             searches,
             predicate,

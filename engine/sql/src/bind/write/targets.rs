@@ -37,8 +37,6 @@ pub(in crate::bind) struct BoundTarget {
     pub(in crate::bind) has_instead_trigger: bool,
     /// Reads the rows of `table`.
     source: PlanNode,
-    /// The condition for the rows of the named partition.
-    pub(in crate::bind) partition_bounds: Option<BoundExpr>,
     /// The views around `table`, innermost first.
     layers: Vec<ViewLayer>,
     /// All the views that the write passes or reaches.
@@ -192,33 +190,19 @@ impl<'a> QueryBinder<'a> {
         action: &ModifyAction,
     ) -> SqlResult<BoundTarget> {
         let catalog = self.catalog;
-        let mut partition = None;
         let table = match (self.find_temporary(name), self.find_view(name)) {
             (_, Some(view)) => return self.bind_view_target(view, alias, action),
             (Some(temporary), None) => temporary,
-            (None, None) => match catalog.find_table(name, self.path) {
-                Ok(table) => table,
-                Err(error) => {
-                    partition = self.find_partition(name);
-                    partition.ok_or(error)?.0
-                }
-            },
+            (None, None) => catalog.find_table(name, self.path)?,
         };
         let relation = self.allocate_table(table, alias)?;
         self.system_columns.push((relation.marker, SystemColumn::RowKey));
-        let bounds = partition
-            .map(|(table, at)| self.bind_partition_bounds(table, at, &relation))
-            .transpose()?;
-        let mut rows = scan_table(table, relation.base, None, false);
-        if let Some(bounds) = &bounds {
-            rows = PlanNode::Filter(Box::new(rows), vec![bounds.clone()]);
-        }
+        let rows = scan_table(table, relation.base, None, false);
         Ok(BoundTarget {
             table: table.clone(),
             base: relation.base,
             has_instead_trigger: false,
             source: self.apply_only(rows, name, position),
-            partition_bounds: bounds,
             layers: Vec::new(),
             views: Vec::new(),
             relation,
@@ -288,7 +272,6 @@ impl<'a> QueryBinder<'a> {
             table: view.table.clone(),
             base: relation.base,
             has_instead_trigger: true,
-            partition_bounds: None,
             source,
             layers: Vec::new(),
             views: Vec::new(),

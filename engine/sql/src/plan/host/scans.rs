@@ -2,6 +2,7 @@
 //!
 //! The interpreter describes the rows that it wants, and the host chooses the index.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use aerodb_search::text::TextSearch;
@@ -11,7 +12,7 @@ use crate::catalog::{ScanFunction, SqlTable, TableField};
 use crate::plan::host::{KeyFilter, StoredRow};
 use crate::syntax::keywords::RowOperation;
 use crate::syntax::tree::SortDirection;
-use crate::value::{SqlMeter, SqlValue};
+use crate::value::{SqlMeter, SqlType, SqlValue, build_sort_key};
 
 /// The operator of a [`ScanTest`], with its SQL meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,6 +91,68 @@ pub struct ScanOrder {
     pub encoded_columns: Vec<usize>,
     /// The columns to order by.
     pub keys: Vec<(usize, SortDirection)>,
+}
+
+impl ScanOrder {
+    /// The number of leading keys that [`Self::compare`] orders as `ORDER BY` does. Other types
+    /// contain strings, whose order it ignores.
+    pub fn count_comparable_keys(&self, table: &SqlTable) -> usize {
+        use SqlType::*;
+        let is_comparable = |(at, _): &&(usize, SortDirection)| {
+            matches!(
+                table.field_types[*at],
+                Bool | Int2
+                    | Int4
+                    | Int8
+                    | Numeric(_)
+                    | Float4
+                    | Float8
+                    | Text
+                    | Varchar(_)
+                    | Bytea
+                    | Uuid
+                    | Date
+                    | Time
+                    | Timestamp
+                    | TimestampTz
+                    | RoundedTimestamp { .. }
+                    | Enum(_)
+            )
+        };
+        self.keys.iter().take_while(is_comparable).count()
+    }
+
+    /// What [`Self::compare`] needs of `row`.
+    pub fn read_key(&self, row: &[SqlValue]) -> Vec<SqlValue> {
+        let read = |(at, _): &(usize, SortDirection)| match &row[*at] {
+            SqlValue::Text(text) if !self.encoded_columns.contains(at) => {
+                SqlValue::Bytes(build_sort_key(text).into())
+            }
+            value => value.clone(),
+        };
+        self.keys.iter().map(read).collect()
+    }
+
+    /// Compares two results of [`Self::read_key`], or their prefixes.
+    pub fn compare(&self, left: &[SqlValue], right: &[SqlValue]) -> Ordering {
+        let compare =
+            |((left, right), (_, direction)): ((&SqlValue, &SqlValue), &(usize, SortDirection))| {
+                if left.is_null() || right.is_null() {
+                    let nulls_last = left.is_null().cmp(&right.is_null());
+                    if direction.nulls_first { nulls_last.reverse() } else { nulls_last }
+                } else if direction.is_descending {
+                    right.cmp(left)
+                } else {
+                    left.cmp(right)
+                }
+            };
+        left.iter()
+            .zip(right)
+            .zip(&self.keys)
+            .map(compare)
+            .find(|it| it.is_ne())
+            .unwrap_or(Ordering::Equal)
+    }
 }
 
 /// A search in one field, which a text or vector index may serve.

@@ -60,6 +60,10 @@ pub trait TransactionHost {
     /// Announces that the running statement has several parts that write, such as CTEs.
     fn expect_several_writers(&mut self);
 
+    /// Announces the partitions of the old and the new row, for the next calls of
+    /// [`super::WriteHost`] on their parent.
+    fn select_partitions(&mut self, source: Option<&SqlTable>, target: Option<&SqlTable>);
+
     /// Announces that the rows with these keys are about to be updated or deleted.
     fn prefetch_rows(&mut self, table: &SqlTable, keys: Vec<&str>) -> SqlResult<()>;
 
@@ -142,6 +146,8 @@ impl<Host: WithoutTransactions> TransactionHost for Host {
     }
 
     fn expect_several_writers(&mut self) {}
+
+    fn select_partitions(&mut self, _: Option<&SqlTable>, _: Option<&SqlTable>) {}
 
     fn prefetch_rows(&mut self, _: &SqlTable, _: Vec<&str>) -> SqlResult<()> {
         Ok(())

@@ -192,9 +192,7 @@ impl PreparedStatement {
     /// statement uses a view, because the plan has only the tables behind it.
     pub fn identify_origins(&self, catalog: &dyn SystemCatalog) -> Vec<Option<WireColumn>> {
         let query = self.find_bound_query();
-        let Some(query) =
-            query.filter(|query| query.views.is_empty() && query.partition_parents.is_empty())
-        else {
+        let Some(query) = query.filter(|query| query.views.is_empty()) else {
             return Vec::new();
         };
         let mut origins = BTreeMap::new();

@@ -22,7 +22,6 @@ impl PreparedStatement {
         let values = self.literals.as_deref().unwrap_or(values);
         self.find_bound_query().is_some_and(|query| {
             query.views.is_empty()
-                && query.partition_parents.is_empty()
                 && !query.is_volatile
                 && query.outputs.iter().all(is_trivial)
                 && find_plain_scan(&query.plan).is_some_and(|scan| {
@@ -67,7 +66,7 @@ impl PreparedStatement {
             && modify.conflict.is_none()
             && !modify.table.is_temporary
             && query.views.is_empty()
-            && query.partition_parents.is_empty()
+            && modify.table.partition_root.is_none()
             && catalog.triggers(&modify.table).is_empty()
             && !values.chain(returned).any(runs_other_sql)
     }

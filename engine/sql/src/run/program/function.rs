@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::call_stack::CallFrame;
 use super::path_owner::PathOwner;
 use super::{ControlFlow, ProgramRun};
-use crate::base::{SqlError, SqlResult, sqlstate};
+use crate::base::{FullName, SqlError, SqlResult, sqlstate};
 use crate::catalog::grant_hints::{name_function, render_grant, suggest_grants};
 use crate::catalog::{BACKEND_ROLE, READ_ALL_ROLE, SqlFunction, SqlTrigger};
 use crate::plan::{ProgramCache, ProgramUse};
@@ -287,10 +287,7 @@ impl SqlSession<'_> {
         run.path = path;
         let arguments = &trigger.syntax.arguments;
         let row = if change.old.is_null() { &change.new } else { &change.old };
-        let partition =
-            if row.is_null() { None } else { self.find_partition(&change.table, row.items())? };
-        let (schema, name) =
-            partition.map_or((&table.schema, &table.name), |it| (&it.schema, &it.name));
+        let FullName { schema, name } = &self.name_storing_table(&change.table, row)?;
         // The trigger variables follow `FOUND`, and start with `NEW` and `OLD`.
         let first = syntax.program.found + 1;
         // In the order of `TRIGGER_VARIABLES`.

@@ -143,7 +143,7 @@ fn lock_table(context: &mut SessionCall<'_, '_>, arguments: &[SqlValue]) -> SqlR
         }
         return Ok(SqlValue::Null);
     }
-    let table = match catalog.find_storing_table(&name, context.path) {
+    let table = match catalog.find_table(&name, context.path) {
         Ok(table) => table,
         // Outside an interactive transaction, the whole request is serializable without the lock,
         // so a name that is not a table is ignored.

@@ -3,12 +3,15 @@
 //! Most unique constraints are checked in their index. A constraint without an index has a *key
 //! search* instead: a generated query that finds the row with the same key.
 
+use std::borrow::Cow;
+
 use crate::base::SqlResult;
 use crate::catalog::SqlTable;
 use crate::catalog::expression_keys::KeySearch;
 use crate::plan::ConflictPlan;
 use crate::plan::host::StoredRow;
 use crate::run::{QueryContext, QueryFrame, SqlSession};
+use crate::syntax::keywords::IndexKind;
 use crate::syntax::program::ProgramSyntax;
 use crate::value::{SqlType, SqlValue};
 
@@ -18,15 +21,34 @@ pub(super) struct SearchedKey {
     pub(super) types: Vec<SqlType>,
 }
 
+/// The positions of the unique indexes of `partition` that `conflict` checks.
+fn list_partition_indexes(
+    conflict: &ConflictPlan,
+    parent: &SqlTable,
+    partition: &SqlTable,
+) -> Vec<usize> {
+    let mut positions = Vec::new();
+    for (at, index) in partition.definition.indexes.iter().enumerate() {
+        let mut named = conflict.indexes.iter().map(|at| &parent.definition.indexes[*at]);
+        let is_named =
+            named.any(|it| it.fields == index.fields && it.is_partial == index.is_partial);
+        if index.kind != IndexKind::Plain && (is_named || !conflict.has_target) {
+            positions.push(at);
+        }
+    }
+    positions
+}
+
 impl SqlSession<'_> {
     /// Returns the first stored row that conflicts with `proposed` under the constraints of
-    /// `conflict`. `base` is the first slot of the table's row.
+    /// `conflict`. `base` is the first slot of the table's row, and `partition` is that of the
+    /// proposed one.
     pub(super) fn find_conflicting_row(
         &mut self,
         frame: &mut QueryFrame<'_>,
         base: usize,
         conflict: &ConflictPlan,
-        table: &SqlTable,
+        (table, partition): (&SqlTable, Option<&SqlTable>),
         proposed: &[SqlValue],
     ) -> SqlResult<Option<StoredRow>> {
         // A conflict in a partial constraint counts only if both rows satisfy the `WHERE` clause of
@@ -40,7 +62,19 @@ impl SqlSession<'_> {
             }
             SqlResult::Ok(true)
         };
-        for &index in &conflict.indexes {
+        let mut searches: Vec<_> =
+            conflict.searches.iter().map(|at| (table, &table.key_searches[*at])).collect();
+        let (table, indexes) = match partition.filter(|it| it.definition.id != table.definition.id)
+        {
+            Some(partition) => {
+                if !conflict.has_target {
+                    searches = partition.key_searches.iter().map(|it| (partition, it)).collect();
+                }
+                (partition, Cow::Owned(list_partition_indexes(conflict, table, partition)))
+            }
+            None => (table, Cow::Borrowed(&conflict.indexes)),
+        };
+        for &index in indexes.iter() {
             let found = if table.is_temporary {
                 self.temporary.find_conflict(table, index, proposed, &mut self.meter)?
             } else {
@@ -52,7 +86,7 @@ impl SqlSession<'_> {
                 return Ok(Some(row));
             }
         }
-        for search in conflict.searches.iter().map(|at| &table.key_searches[*at]) {
+        for (table, search) in searches {
             let found = self.run_search(table, |it| it.search_key(table, search, proposed))?;
             if let Some(row) = found
                 && (search.predicate.is_none() || is_targeted(self, &row)?)

@@ -296,11 +296,8 @@ impl<'a> SqlSession<'a> {
             let plan = write.plan;
             let carried = std::mem::take(&mut write.carried);
             let Some(row) = self.apply_queued(frame, write, queue)? else { continue };
-            if !plan.view_checks.is_empty() || !plan.partition_checks.is_empty() {
+            if !plan.view_checks.is_empty() {
                 frame.restore(plan.base.., row.iter().cloned());
-                if !self.test_all(frame, &plan.partition_checks)? {
-                    bail!(sqlstate::CHECK_VIOLATION, "new row violates partition constraint");
-                }
                 if !self.test_all(frame, &plan.view_checks)? {
                     bail!(
                         sqlstate::WITH_CHECK_OPTION_VIOLATION,

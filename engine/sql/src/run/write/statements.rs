@@ -153,14 +153,16 @@ impl SqlSession<'_> {
         {
             self.push_event(rows, write.describe())?;
         }
-        if write.is_move {
+        if let Some(route) = &write.route {
+            self.queue_routed_events(write, route, events)
+        } else if write.is_move {
             write.split_move().iter().try_for_each(|half| self.queue_row_events(half, events))
         } else {
             self.queue_row_events(write, events)
         }
     }
 
-    fn queue_row_events(
+    pub(super) fn queue_row_events(
         &mut self,
         write: &PendingWrite<'_>,
         events: &mut StatementEvents,
@@ -233,7 +235,13 @@ impl SqlSession<'_> {
         action: CascadeAction,
         events: &mut StatementEvents,
     ) -> SqlResult<()> {
-        let CascadeAction { table, row, assignments } = action;
+        let CascadeAction { mut table, row, assignments } = action;
+        // An action that changes the partition key moves the row.
+        if assignments.is_some()
+            && let Some((parent, _)) = self.catalog.find_partition_group(&table)
+        {
+            table = parent.clone();
+        }
         let operation =
             if assignments.is_some() { RowOperation::Update } else { RowOperation::Delete };
         let assigned: Vec<_> = assignments.iter().flatten().map(|(field, _)| field).collect();

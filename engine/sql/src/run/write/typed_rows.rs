@@ -60,6 +60,7 @@ impl RowConflict {
             indexes.position(|it| it.name == self.constraint && it.kind != IndexKind::Plain);
         let search = table.key_searches.iter().position(|it| it.name == self.constraint);
         ConflictPlan {
+            has_target: true,
             indexes: index.into_iter().collect(),
             searches: search.into_iter().collect(),
             predicate: Vec::new(),
@@ -96,6 +97,7 @@ impl<'w> PendingWrite<'w> {
             assigned: row.assigned.iter().collect(),
             is_returned: false,
             is_move: false,
+            route: None,
             has_explicit_key: false,
             cause: WriteCause::Host,
         }

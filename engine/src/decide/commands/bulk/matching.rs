@@ -49,7 +49,11 @@ pub(super) fn find_permitted(
     // The decide task only rechecks the candidates. A detached run, which executes a large command
     // on a snapshot in another thread, can afford a full search.
     let Some(state) = &writer.overlay.detached else { return recheck() };
-    state.snapshot.record_filter(target.id, filter);
+    // A filter stands for the reads of one collection. Those of partitions are recorded as they
+    // are.
+    if !writer.overlay.catalog().is_partitioned(target.id) {
+        state.snapshot.record_filter(target.id, filter);
+    }
     // Prefer the receiving node's search if it is complete and recent. Unlike the search below, it
     // could use the SQL predicates of policies to narrow its scan.
     if !bulk.more {
@@ -138,7 +142,10 @@ fn recheck_candidates(
         result => result,
     };
     let (mut matching, mut changed) = (BTreeSet::new(), HashSet::new());
-    for (id, document) in overlay.pending_since(target.id, read_revision) {
+    let collections = overlay.catalog().list_with_partitions(target.id);
+    for (id, document) in
+        collections.iter().flat_map(|it| overlay.pending_since(*it, read_revision))
+    {
         changed.insert(id);
         if let Some(document) = document
             && matches(&document.body)?
@@ -146,7 +153,16 @@ fn recheck_candidates(
             matching.insert(id.to_owned());
         }
     }
-    let applied = recent_changes::changed_since(overlay, target.id, read_revision, EVENTS_MAX)?;
+    let mut applied = BTreeSet::new();
+    for collection in collections {
+        let events_max = EVENTS_MAX.saturating_sub(applied.len());
+        applied.append(&mut recent_changes::changed_since(
+            overlay,
+            collection,
+            read_revision,
+            events_max,
+        )?);
+    }
     let others: Vec<&str> =
         applied.iter().map(String::as_str).filter(|id| !changed.contains(id)).collect();
     for ids in others.chunks(FETCH_BATCH_MAX) {

@@ -522,7 +522,7 @@ impl TransactionHost for OverlayHost<'_, '_> {
     fn truncate(&mut self, table: &SqlTable, meter: &mut SqlMeter) -> SqlResult<()> {
         let table = self.schema.mapped(table)?;
         self.begin_statement();
-        let result = self.attempt(|host| host.empty_table(table, meter));
+        let result = self.attempt(|host| host.empty_with_partitions(table, meter));
         self.end_statement();
         result
     }
@@ -530,9 +530,19 @@ impl TransactionHost for OverlayHost<'_, '_> {
     fn list_truncated_with(&self, table: &SqlTable) -> Option<Vec<std::sync::Arc<SqlTable>>> {
         let table = self.schema.mapped(table).ok().filter(|it| it.kind == TableKind::Collection)?;
         let catalog = self.writer.overlay.catalog();
-        let by_key = table.referenced_by().iter().filter_map(|name| Some(catalog.get(name)?.id));
-        let by_reference = catalog.referrers(table.id()).iter().map(|(id, _)| *id);
-        by_key.chain(by_reference).map(|id| Some(self.schema.table(id)?.table.clone())).collect()
+        let parent = catalog.by_id(table.id()).and_then(|it| catalog.find_parent(it));
+        let mut referrers = Vec::new();
+        for id in catalog.list_with_partitions(table.id()).into_iter().chain(parent.map(|it| it.id))
+        {
+            let names = self.schema.table(id)?.referenced_by().iter();
+            referrers.extend(names.filter_map(|name| catalog.get(name)));
+            referrers.extend(catalog.referrers(id).iter().filter_map(|(id, _)| catalog.by_id(*id)));
+        }
+        // A key that partitions inherit is represented by their parent.
+        let ids: Vec<u32> = referrers.iter().map(|it| it.id).collect();
+        referrers
+            .retain(|it| catalog.find_parent(it).is_none_or(|parent| !ids.contains(&parent.id)));
+        referrers.into_iter().map(|it| Some(self.schema.table(it.id)?.table.clone())).collect()
     }
 
     fn assign_xmin(&mut self) -> SqlResult<Option<u64>> {
@@ -557,9 +567,16 @@ impl TransactionHost for OverlayHost<'_, '_> {
         self.statement.constraints.has_several_writers = true;
     }
 
+    fn select_partitions(&mut self, source: Option<&SqlTable>, target: Option<&SqlTable>) {
+        self.statement.target_partition = target.map(|it| it.definition.id);
+        if let Some(partition) = source.or(target) {
+            self.writer.overlay.sql.recent_partition.set(partition.definition.id);
+        }
+    }
+
     fn prefetch_rows(&mut self, table: &SqlTable, keys: Vec<&str>) -> SqlResult<()> {
         let table = self.schema.mapped(table)?;
-        if table.kind != TableKind::Collection {
+        if table.kind != TableKind::Collection || table.is_partitioned() {
             return Ok(());
         }
         self.attempt(|host| Ok(host.writer.overlay.prefetch_rows(table.id(), keys)?))
@@ -650,7 +667,10 @@ impl CursorHost for OverlayHost<'_, '_> {
 
     fn has_key_changes(&self, table: &SqlTable, since: &RetainedSnapshot) -> SqlResult<bool> {
         let collection = self.schema.mapped(table)?.id();
-        Ok(self.writer.overlay.has_key_changes(collection, since.downcast::<CursorSnapshot>()?))
+        let since = since.downcast::<CursorSnapshot>()?;
+        let overlay = &*self.writer.overlay;
+        let mut ids = overlay.catalog().list_with_partitions(collection).into_iter();
+        Ok(ids.any(|id| overlay.has_key_changes(id, since)))
     }
 
     fn count_accesses(&mut self) -> AccessCounts {

@@ -1,28 +1,24 @@
 //! Empties tables for `TRUNCATE`, without firing triggers.
 //!
 //! A large table begins a new storage generation (`overlay/truncation.rs`). For any other table,
-//! the deletion of each row is staged, within the caller's limits. Partitions are always deleted
-//! row by row, because their rows and index entries are interleaved with those of the table's other
-//! partitions.
+//! the deletion of each row is staged, within the caller's limits.
 //!
 //! A top-level `TRUNCATE` also empties the SQL tables that have foreign keys to the truncated ones.
 //! It does not empty document collections that reference them. Instead, the `on_delete` rules of
 //! those references run once all tables are empty.
 
-use std::collections::BTreeMap;
-
 use aerodb_proto::SqlTruncation;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
-    AccessedObject, LockMode, OpenStatement, RoleHost, RowOperation, SessionHost, SqlError,
-    SqlLimits, SqlMeter, SqlResult, SqlSession, StatementHost, TransactionHost, limit_conversion,
+    AccessedObject, LockMode, OpenStatement, RoleHost, RowOperation, SqlError, SqlLimits, SqlMeter,
+    SqlResult, SqlSession, StatementHost, TransactionHost,
 };
 
 use super::{HostError, OverlayHost};
 use crate::catalog::column_changes::upgrade_record;
 use crate::catalog::credential::AccessOperation;
 use crate::catalog::policy::{DocumentAccess, PolicySide};
-use crate::catalog::sql::{MappedTable, SqlSchema};
+use crate::catalog::sql::MappedTable;
 use crate::decide::locks::LockTarget;
 use crate::decide::sql::keys::changes::DocumentVersion;
 use crate::decide::sql::rows::check_operation;
@@ -36,14 +32,6 @@ use crate::storage::state::{DOC, keys};
 
 /// Searching the staged rows costs one unit of the work budget for every this many rows.
 const STAGED_ROWS_PER_UNIT: usize = 64;
-/// Rows are compared with the partition bounds in batches of this size, each in one SQL session.
-const PARTITION_BATCH_BYTES: usize = 256 << 10;
-
-/// The partitions of one table that are truncated.
-struct TruncatedPartitions<'s> {
-    table: &'s MappedTable,
-    positions: Vec<usize>,
-}
 
 /// A truncated table that is referenced by a collection that is not truncated.
 struct ReferencedTable {
@@ -60,22 +48,6 @@ fn report_missing(name: &str) -> SqlError {
     SqlError::new(sqlstate::UNDEFINED_TABLE, format!("relation {name:?} does not exist"))
 }
 
-/// Groups the partitions `names` by table, so that each table is scanned once.
-fn group_partitions<'s>(
-    schema: &'s SqlSchema,
-    names: &[String],
-) -> SqlResult<Vec<TruncatedPartitions<'s>>> {
-    let mut groups = BTreeMap::<u32, TruncatedPartitions<'s>>::new();
-    for name in names {
-        let found = schema.catalog().resolve_partition(name);
-        let (id, position) = found.ok_or_else(|| report_missing(name))?;
-        let table = schema.table(id).ok_or_else(|| report_missing(name))?;
-        let empty = TruncatedPartitions { table, positions: Vec::new() };
-        groups.entry(id).or_insert(empty).positions.push(position);
-    }
-    Ok(groups.into_values().collect())
-}
-
 impl OverlayHost<'_, '_> {
     /// Runs a top-level `TRUNCATE`.
     pub(in crate::decide::sql) fn truncate_together(
@@ -90,21 +62,26 @@ impl OverlayHost<'_, '_> {
             let found = self.writer.overlay.catalog().get(name).and_then(|it| schema.table(it.id));
             tables.push(found.ok_or_else(|| report_missing(name))?);
         }
-        let partitions = group_partitions(schema, &truncation.partitions)?;
+        if !truncation.partitions.is_empty() {
+            let message = "a migration of an earlier version cannot truncate a partition; \
+                           revert it, and run it again";
+            return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
         self.finish_spill();
         let former = self.writer.overlay.snapshot();
-        let ids: Vec<u32> = tables.iter().map(|table| table.id()).collect();
+        let catalog = self.writer.overlay.catalog();
+        let ids: Vec<u32> =
+            tables.iter().flat_map(|table| catalog.list_with_partitions(table.id())).collect();
         let referenced = self.list_referenced_tables(&ids);
         for table in tables {
             self.truncate(&table.table, meter)?;
         }
-        if referenced.is_empty() && partitions.is_empty() {
+        if referenced.is_empty() {
             return Ok(());
         }
 
         self.begin_statement();
         let queued = self.attempt(|host| {
-            partitions.iter().try_for_each(|it| host.empty_partitions(it, limits, meter))?;
             referenced.into_iter().try_for_each(|it| host.queue_former_rows(it, &*former, meter))
         });
         let result = queued.and_then(|()| {
@@ -194,81 +171,26 @@ impl OverlayHost<'_, '_> {
         in_memory.iter().try_for_each(|id| self.delete_truncated_row(collection, id, meter))
     }
 
-    /// Deletes the rows of `partitions`, in one pass over their table.
-    fn empty_partitions(
+    /// Empties `table` and its partitions. Only the table itself needs the privilege.
+    pub(super) fn empty_with_partitions(
         &mut self,
-        partitions: &TruncatedPartitions<'_>,
-        limits: SqlLimits,
+        table: &MappedTable,
         meter: &mut SqlMeter,
     ) -> Result<(), HostError> {
-        self.finish_spill();
-        let in_memory = self.begin_truncation(partitions.table, meter)?;
-        let collection = partitions.table.id();
-        let overlay = &*self.writer.overlay;
-        let column_changes = overlay.catalog().column_changes(collection).to_vec();
-        let stored = overlay.snapshot();
-        let rows = overlay.list_rows(collection).into_iter();
-        let mut batch: Vec<DocumentVersion> =
-            rows.map(|(id, row)| DocumentVersion::new(id, row.clone())).collect();
-        let mut batch_bytes = 0;
-
-        let from = keys::collection_prefix(collection);
-        let mut scan = stored.scan(DOC, &from, &keys::collection_end(collection), false);
-        while let Some((key, value)) = scan.next().map_err(Error::from)? {
-            meter.charge_read(value.len())?;
-            let id = parse_id(key)?;
-            if in_memory.binary_search_by(|other| other.as_str().cmp(id)).is_ok() {
-                continue;
-            }
-            let mut row =
-                DocumentRecord::decode_pair(&*stored, key, value.to_vec()).map_err(Error::from)?;
-            upgrade_record(&column_changes, &mut row)?;
-            batch_bytes += key.len() + row.body.len();
-            batch.push(DocumentVersion::new(id, row));
-            if batch_bytes >= PARTITION_BATCH_BYTES {
-                self.check_interrupt()?;
-                self.delete_partition_rows(partitions, std::mem::take(&mut batch), limits, meter)?;
-                batch_bytes = 0;
-            }
-        }
-        self.delete_partition_rows(partitions, batch, limits, meter)
-    }
-
-    /// Deletes those of `rows` that belong to `partitions`, and queues their deletion rules.
-    fn delete_partition_rows(
-        &mut self,
-        partitions: &TruncatedPartitions<'_>,
-        rows: Vec<DocumentVersion>,
-        limits: SqlLimits,
-        meter: &mut SqlMeter,
-    ) -> Result<(), HostError> {
+        self.authorize_truncation(table)?;
+        self.empty_table(table, meter)?;
         let schema = self.schema;
-        let table = partitions.table;
-        let values = rows
-            .iter()
-            .map(|row| table.read_body_within(row.record.body.view(), &mut limit_conversion()));
-        let mut session = SqlSession::new(schema.catalog(), &mut *self, limits);
-        let matches = session.match_partitions(&table.table, &partitions.positions, values)?;
-        meter.spend(session.meter().units() as usize)?;
-        drop(session);
-
-        let is_referenced = !self.writer.overlay.catalog().referrers(table.id()).is_empty();
-        for (row, _) in rows.into_iter().zip(matches).filter(|(_, is_match)| *is_match) {
-            self.delete_truncated_row(table.id(), &row.id, meter)?;
-            if is_referenced {
-                self.queue_if_referenced(table.id(), row, meter)?;
-            }
-        }
-        Ok(())
+        let partitions = self.writer.overlay.catalog().list_partitions(table.id()).into_iter();
+        let partitions: Vec<_> = partitions.filter_map(|it| schema.table(it.id)).collect();
+        partitions.into_iter().try_for_each(|partition| self.empty_table(partition, meter))
     }
 
-    /// Authorizes the caller and locks `table`. Returns the sorted IDs of its rows in memory.
+    /// Locks `table`. Returns the sorted IDs of its rows in memory.
     fn begin_truncation(
         &mut self,
         table: &MappedTable,
         meter: &mut SqlMeter,
     ) -> Result<Vec<String>, HostError> {
-        self.authorize_truncation(table)?;
         let collection = self.open_table(table)?.id;
         let overlay = &mut *self.writer.overlay;
         if let Some(accesses) = &mut overlay.sql.accesses {

@@ -5,6 +5,7 @@ use aerodb_sql::{ItemDecoder, ItemEncoder, RowOperation, SpooledItem, SqlResult}
 use crate::storage::state::record::DocumentRecord;
 
 /// A document with its ID.
+#[derive(Clone)]
 pub(in crate::decide::sql) struct DocumentVersion {
     pub(in crate::decide::sql) id: String,
     pub(in crate::decide::sql) record: DocumentRecord,

@@ -91,6 +91,13 @@ fn resolve_targets(
         {
             // A self-reference. The collection may not be in the catalog yet.
             _ if new.collection == collection.name => (collection.id, collection.integer_ids),
+            Some(found) if found.is_partitioned() && !collection.is_sql_table() => {
+                let detail = format!(
+                    "{:?} is a partitioned table, which only a foreign key in SQL can reference",
+                    found.name
+                );
+                return Err(refusal("invalid_parameter", detail));
+            }
             Some(found) => (found.id, found.integer_ids),
             None => {
                 let advice =
@@ -105,6 +112,10 @@ fn resolve_targets(
             .referrers(collection_id)
             .iter()
             .filter(|(referrer, _)| *referrer != collection.id)
+            // Partitions repeat the references of their parent.
+            .filter(|(referrer, _)| {
+                overlay.catalog().by_id(*referrer).is_none_or(|it| it.parent_name().is_none())
+            })
             .count();
         let own_count = resolved
             .iter()

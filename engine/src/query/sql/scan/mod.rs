@@ -4,6 +4,7 @@
 //! `planning` turns a request into a query, `cursor` keeps the scan between pages, `key_walk` and
 //! `gather` produce its keys, and `page` and `columns` turn those into rows. `parallel` and
 //! `prefetch` let other threads help with a large scan, and `column_cache` serves repeated ones.
+//! `partitions` combines the scans of a table's partitions.
 //!
 //! On the leader, a scan also sees *changed* documents, which are not applied yet: *pending* ones
 //! from earlier commands, and *staged* ones from the running command.
@@ -16,6 +17,7 @@ mod gather;
 mod key_walk;
 mod page;
 mod parallel;
+mod partitions;
 mod planning;
 mod prefetch;
 mod sample;
@@ -195,6 +197,20 @@ pub(crate) fn scan_page(
         meter.report_path(ScanPath { access: "not read", index: None });
         return Ok(ScanPage::default());
     };
+    match scanned.list_partitions(request)? {
+        Some(partitions) => partitions::read_page(scanned, partitions, request, access, meter),
+        None => read_collection_page(scanned, request, access, meter),
+    }
+}
+
+/// The next rows of `request` in one collection.
+fn read_collection_page(
+    scanned: ScannedTable<'_>,
+    request: &ScanRequest<'_>,
+    access: &DocumentAccess,
+    meter: &mut SqlMeter,
+) -> Result<ScanPage, ScanError> {
+    let ScannedTable { source, table, .. } = scanned;
     if source.catalog().is_restoring(scanned.collection.id) {
         let message = format!("table \"{}\" is being restored", table.table.definition.name);
         let error = SqlError::new(sqlstate::OBJECT_IN_USE, message).with_kind(ErrorKind::Limit);
@@ -247,7 +263,12 @@ pub(crate) fn sample_rows(
     if table.check_readable().is_err() || scanned.collection.full_scans_forbidden {
         return Ok(None);
     }
-    scanned.read_sample(request, access, meter).map(Some)
+    match scanned.list_partitions(request)? {
+        Some(partitions) => {
+            partitions::read_sample(scanned, &partitions, request, access, meter).map(Some)
+        }
+        None => scanned.read_sample(request, access, meter).map(Some),
+    }
 }
 
 /// The number of documents in the applied state of the collection `id`, if it exists.
@@ -271,13 +292,21 @@ pub(crate) fn estimate_rows(
     meter: &mut SqlMeter,
 ) -> Result<Option<usize>, ScanError> {
     let Some(scanned) = open_table(source, table, access) else { return Ok(Some(0)) };
-    let query = scanned.build_query(request, access, meter)?;
-    let path = scanned.choose_access(&query, None, meter)?.access;
-    if scanned.forbids(&path) {
-        return Ok(None);
+    let collections = scanned.list_partitions(request)?.unwrap_or_else(|| vec![scanned.collection]);
+    let mut rows = 0;
+    for collection in collections {
+        let scanned = ScannedTable { collection, ..scanned };
+        let query = scanned.build_query(request, access, meter)?;
+        let path = scanned.choose_access(&query, None, meter)?.access;
+        if scanned.forbids(&path) {
+            return Ok(None);
+        }
+        let statistics = MeteredStatistics::new(source, collection);
+        rows += statistics.estimate_access(&path, (rows_max - rows) as u64)? as usize;
+        meter.spend(statistics.units.get())?;
+        if rows >= rows_max {
+            break;
+        }
     }
-    let statistics = MeteredStatistics::new(source, scanned.collection);
-    let rows = statistics.estimate_access(&path, rows_max as u64)?;
-    meter.spend(statistics.units.get())?;
-    Ok(Some(rows as usize))
+    Ok(Some(rows))
 }

@@ -53,6 +53,13 @@ impl StateView {
         id: &str,
         revision: u64,
     ) -> Result<Option<StoredDocument>, QueryError> {
+        for partition in self.list_partitions(collection) {
+            if partition.created_revision <= revision
+                && let Some(found) = self.get_version(partition, id, revision)?
+            {
+                return Ok(Some(found));
+            }
+        }
         self.get_at(collection, id, self.catalog.commit_revision(collection.id, revision))
     }
 
@@ -100,6 +107,11 @@ impl StateView {
         id: &[u8],
         revision: u64,
     ) -> Result<Option<DocumentRecord>, QueryError> {
+        if self.catalog.is_partitioned(collection) {
+            return self.search_partitions(collection, |partition| {
+                self.document_at(partition, id, self.catalog.settled_revision(partition, revision))
+            });
+        }
         let latest = self.document(collection, id)?;
         self.find_version_at(collection, id, latest, revision)
     }
@@ -111,6 +123,12 @@ impl StateView {
         keys: &PackedKeys,
         revision: u64,
     ) -> Result<Vec<Option<DocumentRecord>>, QueryError> {
+        if self.catalog.is_partitioned(collection) {
+            return keys
+                .iter()
+                .map(|key| self.document_at(collection, keys::doc_id(key), revision))
+                .collect();
+        }
         let latest = keys.iter().zip(self.documents(keys)?);
         latest
             .map(|(key, latest)| {
@@ -158,6 +176,9 @@ impl StateView {
     ) -> Result<Option<DocumentRecord>, QueryError> {
         if let Some(latest) = self.document(collection, id)? {
             return Ok(Some(latest));
+        }
+        if let Some(partition) = self.find_last_partition(collection, id)? {
+            return self.last_version(partition.id, id);
         }
         let (from, to) = (keys::history_of(collection, id), keys::history_end(collection, id));
         let mut scan = self.snapshot.scan(HISTORY, &from, &to, false);

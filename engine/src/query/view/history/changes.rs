@@ -16,6 +16,8 @@ use crate::storage::state::{HISTORY, keys};
 /// The lowest [`StateView::events_mark`] of a collection that is being restored. Ordinary marks
 /// count bytes of history and never reach it.
 const RESTORING_MARK: u64 = 1 << 54;
+/// The number of values that each part of a partitioned collection adds to its mark.
+const PARTITION_MARKS: u64 = (1 << 40) - 1;
 
 /// An event of the feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +44,7 @@ impl FeedEvent {
     }
 
     /// Approximate memory use in bytes.
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         let image = |body: &Option<bytes::Bytes>| body.as_ref().map_or(0, bytes::Bytes::len);
         self.id.len() + image(&self.after) + image(&self.before)
     }
@@ -186,6 +188,19 @@ impl StateView {
         collection: &Collection,
         range: FeedRange,
     ) -> Result<(FeedPage, Option<(u64, u32)>), QueryError> {
+        if collection.is_partitioned() {
+            return self.merge_partition_changes(images, collection, range);
+        }
+        self.read_own_changes(images, collection, range)
+    }
+
+    /// Like [`Self::changes_in`], without the events of partitions.
+    pub(super) fn read_own_changes(
+        &self,
+        images: EventImages,
+        collection: &Collection,
+        range: FeedRange,
+    ) -> Result<(FeedPage, Option<(u64, u32)>), QueryError> {
         let FeedRange { since, position, limit, bytes_max, split_bytes, split_events } = range;
         self.check_retained(collection, since)?;
         let mut page = FeedPage::default();
@@ -243,7 +258,10 @@ impl StateView {
     /// first when checking many collections.
     pub fn may_have_changed(&self, collection: &Collection, revision: u64) -> bool {
         let range = self.catalog.find_committed_range(collection.id, revision);
-        range.is_some() || self.event_revisions.has_events_after(collection.id, revision)
+        range.is_some()
+            || self.event_revisions.has_events_after(collection.id, revision)
+            || (collection.is_partitioned() && self.catalog_revision() > revision)
+            || self.list_partitions(collection).iter().any(|it| self.may_have_changed(it, revision))
     }
 
     /// A counter that every event of a collection changes: comparing it is far cheaper than a scan
@@ -257,7 +275,16 @@ impl StateView {
             // change at its start and at its end.
             return Ok(RESTORING_MARK + self.settled_revision(collection));
         }
-        Ok(self.counts(collection)?.history_bytes_written)
+        let mut mark = self.counts(collection)?.history_bytes_written;
+        if collection.is_partitioned() {
+            // Losing a partition lowers the sum, which later events could raise to its old value.
+            let changed = self.read_partition_revisions(collection)?.changed;
+            mark += xxhash_rust::xxh3::xxh3_64(&changed.to_be_bytes()) % PARTITION_MARKS;
+            for partition in self.list_partitions(collection) {
+                mark += self.events_mark(partition)? % PARTITION_MARKS;
+            }
+        }
+        Ok(mark)
     }
 
     /// A counter that changes with every event on API keys, so that subscribers with a key can

@@ -5,6 +5,7 @@ pub(super) mod as_of;
 mod changes;
 mod clients;
 mod net_changes;
+mod partition_changes;
 mod restores;
 #[cfg(test)]
 mod tests;

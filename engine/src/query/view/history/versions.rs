@@ -80,6 +80,9 @@ impl StateView {
         query: &VersionsQuery,
         expired: &(dyn Fn() -> bool + Sync),
     ) -> Result<VersionsPage, QueryError> {
+        if let Some(partition) = self.find_last_partition(collection.id, query.id.as_bytes())? {
+            return self.history_within(access, partition, query, expired);
+        }
         let kind = if query.newest_first { "newest history" } else { "history" };
         let fingerprint =
             format!("{kind}\0{}\0{}\0{}", collection.id, query.id, query.caller).into_bytes();

@@ -36,23 +36,26 @@ impl StateView {
         let (mut due, trigger_positions) = (Vec::new(), self.trigger_positions()?);
         let active = self.list_active_collections().into_iter();
         for collection in active.filter_map(|id| self.catalog.by_id(id)) {
-            let retention_ms = collection.history_retention_seconds.max(1).saturating_mul(1_000);
+            // A partition has the settings and the triggers of its parent too.
+            let settings = self.catalog.find_parent(collection).unwrap_or(collection);
+            let retention_ms = settings.history_retention_seconds.max(1).saturating_mul(1_000);
             let watermark = self.watermark(collection.id)?;
             // Each limit gives a cutoff: the last revision to remove. The strictest limit wins. A
             // maximum of 0 means that there is no limit.
             let by_time = self.revision_at(now_ms.saturating_sub(retention_ms))?;
-            let by_revisions = match collection.history_revisions_max {
+            let by_revisions = match settings.history_revisions_max {
                 0 => 0,
                 max => self.revision().saturating_sub(max),
             };
-            let by_bytes = match collection.history_bytes_max {
+            let by_bytes = match settings.history_bytes_max {
                 0 => 0,
                 max => self.find_size_cutoff(collection, watermark, max)?,
             };
             let cutoff = by_time.max(by_revisions).max(by_bytes);
             // Keep the changes that have not been delivered to all triggers yet, unless they also
             // exceed the separate retention limits for triggers.
-            let cutoff = match trigger_positions.get(&collection.id) {
+            let positions = [collection.id, settings.id].map(|id| trigger_positions.get(&id));
+            let cutoff = match positions.into_iter().flatten().min() {
                 Some(&delivered) if delivered < cutoff => {
                     let trigger_cutoff = self.find_trigger_cutoff(collection, watermark, now_ms)?;
                     cutoff.min(delivered.max(trigger_cutoff))

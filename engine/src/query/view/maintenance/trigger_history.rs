@@ -95,7 +95,14 @@ impl StateView {
     /// # Errors
     /// When the storage fails.
     pub fn oldest_revision(&self, collection: &Collection) -> Result<u64, QueryError> {
-        self.watermark(collection.id)
+        let mut oldest = self.watermark(collection.id)?;
+        if collection.is_partitioned() {
+            oldest = oldest.max(self.read_partition_revisions(collection)?.changed);
+            for partition in self.list_partitions(collection) {
+                oldest = oldest.max(self.watermark(partition.id)?);
+            }
+        }
+        Ok(oldest)
     }
 
     /// The changes of a collection after the revision `position`, or `None` if there are none.
@@ -108,6 +115,17 @@ impl StateView {
         position: u64,
         now_ms: u64,
     ) -> Result<Option<UnreadChanges>, QueryError> {
+        if collection.is_partitioned() {
+            let mut unread = Vec::new();
+            for partition in self.list_partitions(collection) {
+                let attached = self.read_partition_revisions(partition)?.attached;
+                unread.extend(self.unread_changes(partition, position.max(attached), now_ms)?);
+            }
+            return Ok(unread.into_iter().reduce(|left, right| UnreadChanges {
+                since_ms: left.since_ms.min(right.since_ms),
+                room_used: left.room_used.max(right.room_used),
+            }));
+        }
         let position = self.catalog.stable_revision(collection.id, position);
         let from = position.max(self.watermark(collection.id)?).saturating_add(1);
         let (from, to) =

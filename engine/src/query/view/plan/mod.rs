@@ -241,7 +241,12 @@ impl StateView {
             && query.policies_for_latest(self, collection, revision).is_some();
         let planner = QueryPlanner {
             collection,
-            indexes: self.catalog.indexes(collection.id),
+            // Each partition is planned when it is read.
+            indexes: if collection.is_partitioned() {
+                &[]
+            } else {
+                self.catalog.indexes(collection.id)
+            },
             query,
             reader: match purpose {
                 PlanPurpose::LookUp => PlanReader::Sql { columns: None },

@@ -73,6 +73,9 @@ impl QueryRun<'_> {
         read: MemberReads,
         mut visit: impl FnMut(&SourceDocument<'_>, &Value) -> Result<bool, QueryError>,
     ) -> Result<(), QueryError> {
+        if self.collection.is_partitioned() {
+            return self.visit_partitions(read, &mut visit);
+        }
         let Some(alternative) = self.alternative else {
             return self.visit_path(access, start, u64::MAX, read, &mut visit).map(drop);
         };

@@ -11,6 +11,7 @@ pub(super) mod gather;
 mod index_only;
 pub(super) mod lookahead;
 mod other_conditions;
+mod partitions;
 pub(super) mod parts;
 mod preselection;
 mod ranked;

@@ -161,7 +161,7 @@ impl QueryRun<'_> {
         })
     }
 
-    fn page_bytes_max(&self) -> usize {
+    pub(super) fn page_bytes_max(&self) -> usize {
         self.query.bytes_max.min(self.view.limits.page_bytes_max)
     }
 
@@ -173,7 +173,7 @@ impl QueryRun<'_> {
     /// Whether the count is the collection's maintained document count.
     pub(in crate::query::view) fn uses_stored_count(&self) -> bool {
         let matches_all = self.query.filter.as_ref().is_none_or(|all| all.conditions.is_empty());
-        matches_all && self.revision == self.view.revision()
+        matches_all && self.revision == self.view.revision() && !self.collection.is_partitioned()
     }
 
     /// The requested count, given that the scan has found `matched` matches. `saw_all_matches`
@@ -192,7 +192,7 @@ impl QueryRun<'_> {
     }
 
     /// The sort key of a document.
-    fn key(&self, body: BodyView<'_>) -> Result<Vec<Value>, QueryError> {
+    pub(super) fn key(&self, body: BodyView<'_>) -> Result<Vec<Value>, QueryError> {
         sort_key(body, &self.members, &self.query.order)
     }
 
@@ -374,7 +374,7 @@ impl QueryRun<'_> {
     }
 
     /// The number of matches to skip. The offset applies only to the first page.
-    fn skip(&self) -> usize {
+    pub(super) fn skip(&self) -> usize {
         if self.start.is_some() { 0 } else { self.query.offset }
     }
 

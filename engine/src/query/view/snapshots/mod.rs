@@ -159,9 +159,13 @@ impl StateView {
     ) -> Result<Option<(Self, Vec<String>)>, QueryError> {
         let (mut catalog, mut recreated) = (Catalog::clone(&self.catalog), Vec::new());
         let mut has_tables = false;
-        for saved in
-            snapshot.collections.iter().filter(|it| names.is_empty() || names.contains(&it.name))
-        {
+        let is_requested = |saved: &&crate::catalog::snapshots::SnapshotCollection| {
+            let is_named = |name: &str| names.iter().any(|it| it == name);
+            names.is_empty()
+                || is_named(&saved.name)
+                || saved.settings().is_some_and(|it| it.parent_name().is_some_and(is_named))
+        };
+        for saved in snapshot.collections.iter().filter(is_requested) {
             match (self.catalog.get(&saved.name), self.catalog.by_id(saved.id)) {
                 // ID 0 means that the collection did not exist when the snapshot was taken.
                 (Some(current), _) if saved.id == 0 => {

@@ -256,6 +256,17 @@ fn select_collections(
         let name = new_name.unwrap_or(name.as_str()).to_owned();
         collections.push(RestoredCollection { source, name, references: Vec::new() });
     }
+    // A copy has the rows of all partitions. Otherwise the partitions must exist to receive them.
+    if new_name.is_none() {
+        let partitions = collections.iter().flat_map(|it| view.list_partitions(&it.source));
+        let partitions: Vec<_> =
+            partitions.filter(|it| !names.contains(&it.name)).cloned().collect();
+        collections.extend(partitions.into_iter().map(|source| RestoredCollection {
+            name: source.name.clone(),
+            source,
+            references: Vec::new(),
+        }));
+    }
     Ok(collections)
 }
 

@@ -136,13 +136,19 @@ impl<'a> LaterRows<'a> {
         &self,
         restored: impl Iterator<Item = (&String, &u64)>,
     ) -> anyhow::Result<u64> {
-        let mut kept = 0;
+        let mut stored = 0;
+        let mut written = 0;
         for (name, count) in restored.filter(|(name, _)| self.find_existing(name).is_some()) {
+            written += count;
+            // The rows of a partitioned table are counted in its partitions.
+            if self.existing.iter().any(|it| it.source.parent_name() == Some(name)) {
+                continue;
+            }
             let path = format!("/admin/collections/{}/stats", segment(name));
             let described: Value = self.client.send(&ApiRequest::get(path)).await?.json()?;
-            kept += described["documents"].as_u64().unwrap_or_default().saturating_sub(*count);
+            stored += described["documents"].as_u64().unwrap_or_default();
         }
-        Ok(kept)
+        Ok(stored.saturating_sub(written))
     }
 
     /// Takes the snapshot that undoes a restore into existing collections, and returns its name.

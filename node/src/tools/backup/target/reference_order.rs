@@ -122,6 +122,11 @@ impl<'a> ReferenceOrder<'a> {
         while self.page.is_empty() {
             let at = self.position.0;
             let Some(collection) = self.collections.get(at) else { break };
+            // Its partitions follow with their rows.
+            if collection.source.is_partitioned() && collection.name == collection.source.name {
+                self.position = (at + 1, None);
+                continue;
+            }
             let query = ListQuery { cursor: self.position.1.take(), ..ListQuery::of(PAGE_ITEMS) };
             let page = self.view.list(&collection.source, &query, &|| false)?;
             self.page.extend(page.items.into_iter().map(|body| (at, body)));

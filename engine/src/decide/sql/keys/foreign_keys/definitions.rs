@@ -141,6 +141,9 @@ impl<'h> OverlayHost<'h, '_> {
             referrers.extend(names.filter_map(|name| Some(catalog.get(name)?.id)));
         }
 
+        // Each partition has a copy of its parent's keys.
+        referrers.retain(|referrer| !catalog.is_partitioned(*referrer));
+
         // Collect their native references, and then their SQL keys that have no native reference.
         let mut keys = Vec::new();
         for referrer in referrers {

@@ -69,8 +69,8 @@ pub use migration::test_script::{
 };
 pub use migration::{
     CheckReport, CodeFindings, CollectionSet, FileOutline, MigrationInputs, MigrationStep,
-    MigrationSteps, PlanReviewer, ReportedError, RowSelection, SqlDiagnostic, StepAction,
-    TemporaryColumn, inspect_code, plan_migration,
+    MigrationSteps, PlanReviewer, ReportedError, RetypedColumn, RowSelection, SqlDiagnostic,
+    StepAction, TemporaryColumn, inspect_code, plan_migration,
 };
 pub use model::api_bodies::{name_operation, render_policy_body};
 pub use model::columns::{CollectionColumn, ColumnKind};

@@ -60,7 +60,7 @@ impl RemappedTable {
         let mut before = before.clone();
         // A revert may have nothing to undo.
         let mut columns = change.columns.clone().filter(|it| {
-            let is_idle = it.changes.is_empty() && it.id_name.is_none();
+            let is_idle = it.changes.is_empty() && it.id_name.is_none() && !it.rewrites_rows;
             !(change.is_recreated || (is_idle && stored.column_changes.is_empty()))
         });
         if let Some(columns) = &mut columns {

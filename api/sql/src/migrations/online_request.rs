@@ -137,8 +137,9 @@ fn is_data_step(action: &StepAction) -> bool {
     match action {
         StepAction::Run(_) | StepAction::Load(_) => true,
         StepAction::Write { fires_triggers, .. } => *fires_triggers,
-        StepAction::Define { .. } | StepAction::Truncate { .. } | StepAction::Verify { .. } => {
-            false
-        }
+        StepAction::Define { .. }
+        | StepAction::Retype { .. }
+        | StepAction::Truncate { .. }
+        | StepAction::Verify { .. } => false,
     }
 }

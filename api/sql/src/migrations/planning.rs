@@ -137,7 +137,7 @@ pub(super) fn read_facts(action: &StepAction) -> CodeFacts {
             let names = [tables.as_slice(), partitions.as_slice()].concat();
             facts = CodeFacts::of_script(&format!("truncate {}", names.join(", ")));
         }
-        StepAction::Define { .. } | StepAction::Verify { .. } => {}
+        StepAction::Define { .. } | StepAction::Retype { .. } | StepAction::Verify { .. } => {}
     }
     facts
 }

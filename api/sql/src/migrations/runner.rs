@@ -233,6 +233,7 @@ impl MigrationRunner<'_> {
                 };
                 return self.define(current, "sql_defined", Vec::new(), plan_step).await.map(drop);
             }
+            StepAction::Retype { .. } => unreachable!("only a transaction converts rows in place"),
             StepAction::Run(statements) => {
                 let sql = build_request(run, statements);
                 let mut texts = sql.statements.iter();

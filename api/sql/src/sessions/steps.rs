@@ -5,7 +5,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::convert::refusal_problem;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_ddl::{
-    DefinitionPlan, MigrationStep, RowSelection, StepAction, StoredCatalog, TemporaryColumn,
+    DefinitionPlan, MigrationStep, RetypedColumn, RowSelection, StepAction, StoredCatalog,
     UnappliedStatements, classify_script, plan_statements,
 };
 use aerodb_engine::StateView;
@@ -23,7 +23,7 @@ use proto::sql_transaction_step::Action;
 use super::planning::DefinitionSender;
 use crate::base::errors::{OBJECT, STATEMENT, STEP_LINE, convert_error, read_number, sql_problem};
 use crate::catalog::changes;
-use crate::catalog::rewrites::{add_temporary_column, add_unchanged_tables};
+use crate::catalog::rewrites::add_unchanged_tables;
 
 /// A part travels to the leader in one message of at most 8 MiB, which also names the caller.
 const PART_BYTES_MAX: usize = (8 << 20) - (128 << 10);
@@ -55,16 +55,16 @@ struct DefinitionStep<'s> {
     statements: &'s [String],
     /// Later steps rewrite and validate the rows.
     is_rewrite: bool,
-    /// The column that it adds until the next definitions.
-    temporary: Option<&'s TemporaryColumn>,
-    /// The one that the previous definitions have added.
-    former_temporary: Option<&'s TemporaryColumn>,
+    /// The column that it retypes, whose rows the next step converts.
+    retyped: Option<&'s RetypedColumn>,
+    /// The column whose rows the previous step has converted.
+    converted: Option<&'s RetypedColumn>,
     sender: DefinitionSender<'s>,
 }
 
 impl DefinitionStep<'_> {
     fn is_empty(&self) -> bool {
-        self.statements.is_empty() && self.temporary.is_none() && self.former_temporary.is_none()
+        self.statements.is_empty() && self.converted.is_none()
     }
 
     fn plan(&self, view: &StateView) -> Result<DefinitionPlan, Problem> {
@@ -77,9 +77,8 @@ impl DefinitionStep<'_> {
         let statements = classify_script(&script).map_err(|error| convert_error(&error))?;
         let mut plan = plan_statements(&catalog, &statements)
             .map_err(|failure| convert_error(&failure.error))?;
-        let columns = [self.temporary, self.former_temporary];
         let mut needed = std::collections::BTreeSet::new();
-        for column in columns.into_iter().flatten() {
+        for column in self.retyped.into_iter().chain(self.converted) {
             let holders = catalog.collections.iter().filter(|it| {
                 it.table.as_ref().is_some_and(|table| column.belongs_to(&it.name, table))
             });
@@ -90,10 +89,8 @@ impl DefinitionStep<'_> {
             if self.is_rewrite && !change.is_recreated {
                 change.requires_empty = None;
             }
-            if let Some((table, column)) = change.table.as_mut().zip(self.temporary)
-                && column.belongs_to(&change.name, table)
-            {
-                add_temporary_column(table, column);
+            if let Some(column) = self.retyped {
+                column.begin_conversion(&catalog, change);
             }
         }
         Ok(plan)
@@ -107,8 +104,8 @@ struct PartBuilder<'a> {
     preview: &'a mut CatalogPreview,
     earlier: Vec<PlannedPart>,
     current: PlannedPart,
-    /// The temporary column that the latest DDL step has added. It lasts until the next one.
-    temporary: Option<&'a TemporaryColumn>,
+    /// The column that the latest DDL step has retyped.
+    retyped: Option<&'a RetypedColumn>,
 }
 
 /// Converts `steps`, which follow the changes of `preview`, and adds their own changes to it. An
@@ -121,7 +118,7 @@ pub(crate) fn build_parts(
 ) -> Result<Vec<PlannedPart>, Problem> {
     let current = PlannedPart::new(preview.view().catalog_revision());
     let mut builder =
-        PartBuilder { state, sender, preview, earlier: Vec::new(), current, temporary: None };
+        PartBuilder { state, sender, preview, earlier: Vec::new(), current, retyped: None };
     for step in steps {
         builder
             .add_step(step)
@@ -134,17 +131,32 @@ pub(crate) fn build_parts(
 impl<'a> PartBuilder<'a> {
     fn add_step(&mut self, step: &'a MigrationStep) -> Result<(), Problem> {
         let run = match &step.action {
-            StepAction::Define { statements, is_rewrite, temporary } => {
+            StepAction::Define { statements, is_rewrite, .. } => {
                 let definitions = DefinitionStep {
                     statements,
                     is_rewrite: *is_rewrite,
-                    temporary: temporary.as_ref(),
-                    former_temporary: std::mem::replace(&mut self.temporary, temporary.as_ref()),
+                    retyped: None,
+                    converted: self.retyped.take(),
                     sender: self.sender,
                 };
                 if definitions.is_empty() {
                     return Ok(());
                 }
+                return self.add_definitions(&definitions, step.line);
+            }
+            StepAction::Retype { statement, column } => {
+                if self.preview.view().feature_level() < proto::FEATURE_LEVEL_12 {
+                    let detail = "changing the type of a column with rows needs feature level 12: \
+                                  upgrade all nodes, or run `aerodb sql --batched`";
+                    return Err(Problem::new(Code::UpgradeUnfinished, detail));
+                }
+                let definitions = DefinitionStep {
+                    statements: std::slice::from_ref(statement),
+                    is_rewrite: true,
+                    retyped: Some(column),
+                    converted: self.retyped.replace(column),
+                    sender: self.sender,
+                };
                 return self.add_definitions(&definitions, step.line);
             }
             // `Load` is like `Run`, but skips ordinary triggers.

@@ -81,7 +81,7 @@ fn order_actions(actions: Vec<String>, table: &str) -> Option<Vec<String>> {
 
 /// Returns the names that `expression` reads. Returns `None` if it cannot be parsed, or reads the
 /// whole row, as in `to_jsonb(t)` or `to_jsonb(t.*)`.
-fn list_inputs(expression: &str, table: &str) -> Option<Vec<String>> {
+pub(super) fn list_inputs(expression: &str, table: &str) -> Option<Vec<String>> {
     let mut inputs = Vec::new();
     let flow = visit_expressions(&parse_expression(expression).ok()?, |part| {
         match part {

@@ -26,6 +26,7 @@ mod partitions;
 mod pending;
 mod reloads;
 pub(crate) mod restore_checks;
+mod retyping;
 mod rewrite;
 pub(crate) mod routing;
 pub(crate) mod row_selections;
@@ -65,6 +66,7 @@ pub use collection_set::CollectionSet;
 use dumps::{ReplicaSections, SkippedStatement};
 use forecast::SessionForecast;
 use pending::PendingDefinitions;
+pub use retyping::RetypedColumn;
 use routing::StatementSource;
 
 /// The maximum number of steps in one migration.
@@ -141,6 +143,14 @@ pub enum StepAction {
         /// A column that exists until the next definition.
         temporary: Option<TemporaryColumn>,
     },
+    /// Like `Define` of a rewrite, for a statement that changes a column's type in a transaction.
+    /// The next step converts the rows, and the one after it is a `Define`.
+    Retype {
+        /// The `ALTER TABLE`.
+        statement: String,
+        /// The column that it changes.
+        column: RetypedColumn,
+    },
     /// One transaction of data statements.
     Run(Vec<String>),
     /// Like `Run`, without ordinary triggers.
@@ -190,8 +200,8 @@ pub struct RowSelection {
     pub filter: String,
 }
 
-/// A column that holds values while they move. Its table has no `NOT NULL` meanwhile, and its only
-/// check is that `vacated` is null.
+/// A column that holds values while they move in batches. Its table has no `NOT NULL` meanwhile,
+/// and its only check is that `vacated` is null.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct TemporaryColumn {
     /// The collection.
@@ -208,11 +218,16 @@ pub struct TemporaryColumn {
 }
 
 impl TemporaryColumn {
-    /// Whether the table `record` in `collection` gets the column, as partitions do with their parent.
+    /// Whether the table `record` in `collection` gets the column, as partitions do with their
+    /// parent.
     pub fn belongs_to(&self, collection: &str, record: &SqlTableSchema) -> bool {
-        self.collection == collection
-            || record.partition_of.as_ref().is_some_and(|it| it.collection == self.collection)
+        is_part_of(&self.collection, collection, record)
     }
+}
+
+/// Whether the table `record` in `collection` is the one in `whole`, or one of its partitions.
+fn is_part_of(whole: &str, collection: &str, record: &SqlTableSchema) -> bool {
+    whole == collection || record.partition_of.as_ref().is_some_and(|it| it.collection == whole)
 }
 
 /// The steps of a script.
@@ -425,9 +440,11 @@ impl MigrationPlanner<'_, '_> {
 
     /// Adds the empty definition steps that close and open tables, where the script has none.
     fn add_access_steps(&mut self) {
-        let is_definition = |it: &MigrationStep| matches!(it.action, StepAction::Define { .. });
+        let is_definition = |it: &MigrationStep| {
+            matches!(it.action, StepAction::Define { .. } | StepAction::Retype { .. })
+        };
         let writes = |it: &MigrationStep| {
-            !matches!(it.action, StepAction::Define { .. } | StepAction::Verify { .. })
+            !is_definition(it) && !matches!(it.action, StepAction::Verify { .. })
         };
         // Tables must close before rows are written that a later definition protects.
         let steps = &mut self.planned.steps;

@@ -2,15 +2,16 @@
 //!
 //! - A new constraint is verified against the rows.
 //! - A new column is filled with its default.
-//! - `ALTER COLUMN n TYPE text` *moves* the values: it converts them into a temporary column,
-//!   changes the definition, and copies them back.
+//! - In a transaction, `ALTER COLUMN n TYPE text` converts each row in place; see `retyping`. In
+//!   batches, it *moves* the values: it converts them into a temporary column, changes the
+//!   definition, and copies them back.
 //! - A new primary key copies the table; see `key_changes`.
 //!
 //! Renaming or dropping a column rewrites no rows; see `planning::column_edits`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_engine::sql::CONVERTED_COLUMN;
+use aerodb_engine::sql::{CONVERTED_COLUMN, FORMER_COLUMN};
 use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlForeignKey, SqlTableSchema};
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::catalog::names::{apply_edits, list_row_references};
@@ -18,6 +19,7 @@ use aerodb_sql::{FullName, SourcePosition, SqlError, SqlResult, SqlState};
 
 use super::enum_labels::list_label_actions;
 use super::key_changes::KeyChange;
+use super::retyping::{check_conversion, list_retyping_actions};
 use super::{
     MigrationPlanner, PlacedStatement, RowSelection, StepAction, TemporaryColumn, eat_table_head,
 };
@@ -124,7 +126,7 @@ impl TableState {
     }
 
     /// Verifies the checks that are `NOT VALID`, which a row must satisfy to be stored again.
-    fn verify_unvalidated(&self) -> Vec<StepAction> {
+    pub(super) fn verify_unvalidated(&self) -> Vec<StepAction> {
         let checks = self.table.checks.iter().filter(|check| check.is_unvalidated);
         checks
             .map(|check| self.verify_check(&check.name, &check.expression, str::to_owned))
@@ -239,6 +241,15 @@ impl TableState {
             .collect()
     }
 
+    /// Like [`Self::verify_constraints`], for those between rows that no native index enforces.
+    pub(super) fn verify_conflicts(&self, known: Option<&Self>) -> Vec<StepAction> {
+        let known = known.map(|it| &it.table);
+        let conflicts = list_conflicts(&self.key, &self.table, &self.composites, known).into_iter();
+        conflicts
+            .map(|(sqlstate, message, filter)| self.verify(filter, sqlstate, message))
+            .collect()
+    }
+
     /// Verifies the constraints that are new since `known`, the table's earlier state. Without one,
     /// verifies all constraints.
     pub(super) fn verify_constraints(&self, known: Option<&Self>) -> Vec<StepAction> {
@@ -261,11 +272,7 @@ impl TableState {
         }
         let keys = list_new_keys(known.map(|it| &it.record), &self.record);
         actions.extend(keys.filter_map(|key| self.verify_key(key)));
-        let conflicts =
-            list_conflicts(&self.key, &self.table, &self.composites, known.map(|it| &it.table));
-        for (sqlstate, message, filter) in conflicts {
-            actions.push(self.verify(filter, sqlstate, message));
-        }
+        actions.extend(self.verify_conflicts(known));
         let known = known.map(Self::list_valid_checks).unwrap_or_default();
         for check in self.list_valid_checks().into_iter().filter(|it| !known.contains(it)) {
             actions.push(self.verify_check(&check.name, &check.expression, str::to_owned));
@@ -329,7 +336,7 @@ pub(super) fn can_rewrite(
     keeps_ids(&old.record, &new.record)
         && old.table.is_partitioned() == new.table.is_partitioned()
         && !changes_id_counter(&old.record, &new.record)
-        && new.find_column(CONVERTED_COLUMN).is_none()
+        && [CONVERTED_COLUMN, FORMER_COLUMN].iter().all(|name| new.find_column(name).is_none())
         && old.record.columns.iter().all(is_supported)
 }
 
@@ -427,7 +434,15 @@ impl MigrationPlanner<'_, '_> {
         {
             key_checks = old.verify_referrers(model, column, expression);
         }
+        if let Some(((old, _), conversion)) = states.as_ref().zip(conversion.as_ref())
+            && self.inputs.is_transaction
+        {
+            check_conversion(derivation.compiled.catalog(), &old.key, conversion)?;
+        }
         let actions = states.and_then(|(old, new)| match &conversion {
+            Some(conversion) if self.inputs.is_transaction => {
+                list_retyping_actions(text.clone(), &old, &new, conversion)
+            }
             Some(conversion) => list_move_actions(text.clone(), &old, &new, conversion),
             None => Some(list_fill_actions(text.clone(), &old, &new)),
         });
@@ -487,7 +502,7 @@ fn list_fill_actions(text: String, old: &TableState, new: &TableState) -> Vec<St
     actions
 }
 
-/// The steps that move values through a temporary column.
+/// The steps that move values through a temporary column, which can run in batches.
 fn list_move_actions(
     text: String,
     old: &TableState,

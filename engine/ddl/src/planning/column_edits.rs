@@ -99,7 +99,7 @@ pub(crate) fn reads_column(expression: &str, name: &str) -> bool {
     list_row_references(expression).map_or(true, |all| all.iter().any(|it| it.name == name))
 }
 
-fn replace_column(expression: &str, from: &str, to: &str) -> String {
+pub(crate) fn replace_column(expression: &str, from: &str, to: &str) -> String {
     let references = list_row_references(expression).into_iter().flatten();
     let edits = references.filter(|it| it.name == from).map(|it| (it.bytes, quote_name(to)));
     apply_edits(expression, edits.collect())

@@ -52,9 +52,13 @@ pub const AUTH_SERVICE_ROLE: &str = "supabase_auth_admin";
 /// value of each sequence and the state of each materialized view.
 pub const SQL_COLLECTION: &str = "_sql";
 
-/// The column that holds converted values while a column's type changes. Its nulls are not stored,
-/// so moving a value out of it leaves no field behind.
+/// The column that holds converted values while a column's type changes in batches. Its nulls are
+/// not stored, so moving a value out of it leaves no field behind.
 pub const CONVERTED_COLUMN: &str = "aerodb_converted";
+
+/// While a transaction changes a column's type, this last column has the former type and the same
+/// field. Rows are read through it, and written through the retyped column.
+pub const FORMER_COLUMN: &str = "aerodb_former_value";
 
 /// The schema and name of the generated function that has the policies of `realtime.messages`. It
 /// takes a topic, an extension and `select` or `insert`, and returns whether they allow that.

@@ -352,6 +352,7 @@ impl MappedTable {
         let definition = &self.table.definition;
         // Only these combinations of type and stored value are exempt from normalization.
         let allows_reuse = match (&definition.columns[at].column_type, stored) {
+            _ if self.retyped_column == Some(at) => false,
             (SqlType::Dynamic, Value::Int(_) | Value::Array(_)) => false,
             _ if definition.is_schemaless => true,
             (SqlType::Json | SqlType::Jsonb | SqlType::Vector(_), _) => true,

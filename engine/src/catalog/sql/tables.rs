@@ -18,6 +18,7 @@ use aerodb_sql::{
 };
 
 use super::errors::with_hint;
+use super::{CONVERTED_COLUMN, FORMER_COLUMN};
 use crate::base::limits::Limits;
 use crate::catalog::partitions::{decode_link, decode_scheme};
 use crate::document::index::has_key_function;
@@ -95,6 +96,10 @@ pub struct MappedTable<Table = Arc<SqlTable>> {
     pub is_internal: bool,
     /// How each column is stored.
     pub(crate) columns: Vec<ColumnStorage>,
+    /// The column whose field [`FORMER_COLUMN`] reads. It reads as `NULL` meanwhile.
+    pub(super) retyped_column: Option<usize>,
+    /// The result of [`MappedTable::map_for_writes`].
+    written_table: OnceLock<Box<MappedTable>>,
     /// Whether JSON `null` and the text of `json` have their own stored form.
     pub(crate) keeps_json_verbatim: bool,
     /// The columns that a document's ID is derived from.
@@ -225,6 +230,20 @@ impl MappedTable {
         Limits { allows_any_nested_names, keeps_digits: true, ..limits.clone() }
     }
 
+    /// If a column is being retyped, returns the table as rows are written to it: that column has
+    /// its field, and [`FORMER_COLUMN`] has none.
+    #[inline]
+    pub(crate) fn map_for_writes(&self) -> Option<&Self> {
+        let retyped = self.retyped_column?;
+        Some(self.written_table.get_or_init(|| {
+            let mut columns = self.columns.clone();
+            let former = columns.len() - 1;
+            columns[retyped].field.clone_from(&self.columns[former].field);
+            CONVERTED_COLUMN.clone_into(&mut columns[former].field);
+            Box::new(Self { columns, ..self.clone() })
+        }))
+    }
+
     /// Whether a column has a composite type, or is an array of one.
     pub fn has_composite_columns(&self) -> bool {
         self.table.definition.columns.iter().any(|column| is_composite(&column.column_type))
@@ -292,6 +311,8 @@ impl TableDraft {
             kind: self.kind,
             is_internal: self.is_internal,
             columns: self.columns,
+            retyped_column: self.retyped_column,
+            written_table: OnceLock::new(),
             keeps_json_verbatim: self.keeps_json_verbatim,
             primary_key: self.primary_key,
             primary_key_name: self.primary_key_name,
@@ -482,6 +503,12 @@ impl TableDraft {
                 "" => &column.name,
                 field => field,
             };
+            if column.name == FORMER_COLUMN
+                && let Some(at) = draft.columns.iter().position(|other| other.field == field)
+            {
+                CONVERTED_COLUMN.clone_into(&mut draft.columns[at].field);
+                draft.retyped_column = Some(at);
+            }
             let is_taken = draft.columns.iter().any(|other| other.field == field);
             if is_taken || !is_id && (field == ID_FIELD || field.starts_with('_')) {
                 let message = format!("column \"{}\" cannot be stored as {field:?}", column.name);

@@ -129,7 +129,8 @@ pub(in crate::decide) fn change_settings(
     }
     // Activate a schema that accompanies a column change without checking the documents. The old
     // schema describes the old columns, and the DDL planner knows that the rows fit the new schema.
-    if after.column_changes != before.column_changes
+    let rewrites_rows = change.columns.as_ref().is_some_and(|it| it.rewrites_rows);
+    if (rewrites_rows || after.column_changes != before.column_changes)
         && let Some(next) = after.next_schema.take_if(|it| it.created_revision == stamp.revision)
     {
         after.schema = Some(next);

@@ -132,6 +132,14 @@ impl OverlayHost<'_, '_> {
         values: &mut [SqlValue],
         stamp: RowStamp,
     ) -> Result<(RecordBody, Option<Bytes>), HostError> {
+        let table = match table.map_for_writes() {
+            Some(written) => {
+                // The former value is the last one, and is not stored.
+                values[written.columns.len() - 1] = SqlValue::Null;
+                written
+            }
+            None => table,
+        };
         let overlay = &*self.writer.overlay;
         let feature_level = overlay.feature_level();
         if feature_level < FEATURE_LEVEL_12

@@ -57,6 +57,7 @@ impl TestCluster {
         let steps = self.migrate(script).unwrap_or_else(|error| panic!("{script}: {error}")).steps;
         let list = steps.into_iter().flat_map(|step| match step.action {
             StepAction::Define { statements, .. } | StepAction::Run(statements) => statements,
+            StepAction::Retype { statement, .. } => vec![statement],
             StepAction::Write { head, .. } => vec![head.trim().to_owned()],
             StepAction::Truncate { tables, .. } => vec![format!("truncate {}", tables.join(", "))],
             StepAction::Verify { .. } | StepAction::Load(_) => Vec::new(),

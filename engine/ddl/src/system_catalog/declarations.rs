@@ -27,9 +27,13 @@ const TABLE_ID_OFFSET: u32 = 1 << 31;
 
 /// The version of PostgreSQL whose catalog this is.
 pub(super) const SERVER_VERSION: &str = "15.0";
-pub(crate) const SETTINGS: [(&str, &str); 11] = [
+pub(crate) const SETTINGS: [(&str, &str); 14] = [
     ("DateStyle", "ISO, MDY"),
     ("IntervalStyle", "postgres"),
+    // Job queues such as pg-boss read these, to time their own maintenance.
+    ("autovacuum_naptime", "1min"),
+    ("autovacuum_vacuum_scale_factor", "0.2"),
+    ("autovacuum_vacuum_threshold", "50"),
     ("client_encoding", "UTF8"),
     ("default_table_access_method", "heap"),
     ("integer_datetimes", "on"),

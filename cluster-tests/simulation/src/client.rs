@@ -10,6 +10,7 @@ mod hidden_writes;
 mod indexes;
 mod large_writes;
 mod locks;
+mod partitions;
 mod queries;
 mod seats;
 mod unique;
@@ -165,6 +166,7 @@ impl SimClient {
             SimWorkload::Deposed => self.probe_freshness().await,
             SimWorkload::Waits => self.run_wait_scenarios().await,
             SimWorkload::Hidden => self.spill_transactions().await,
+            SimWorkload::Partitions => self.change_partitions().await,
             SimWorkload::Disk => self.fill_disks().await,
             SimWorkload::Large => self.write_families().await,
         }

@@ -30,6 +30,8 @@ pub enum SimTransactionEnd {
 pub enum SimStatement {
     /// Reads or writes rows.
     Sql(String),
+    /// Changes definitions, with the statements that implement them.
+    Define(proto::SqlTransaction),
     /// Creates, releases or rolls back to a savepoint.
     Savepoint(Change),
     /// Loads rows while it sends them.
@@ -128,6 +130,12 @@ impl SimTransaction {
                     connection
                         .run_request(build_sql_request(caller, sql), self.isolation, &self.control)
                         .await?
+                }
+                SimStatement::Define(steps) => {
+                    let action = Some(Action::Define(steps));
+                    let request =
+                        proto::InteractiveRequest { caller, action, ..Default::default() };
+                    connection.run_request(request, self.isolation, &self.control).await?
                 }
                 SimStatement::Savepoint(change) => {
                     let savepoints = vec![proto::SavepointChange { change: Some(change) }];

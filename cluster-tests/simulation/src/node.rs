@@ -131,7 +131,7 @@ fn given(plan: &SimPlan, place: &SimHost, life: u64, fence: Fence) -> (Options, 
             } else {
                 Limits::default().entry_documents_max
             },
-            transaction_memory_rows_max: if plan.workload == SimWorkload::Hidden {
+            transaction_memory_rows_max: if plan.workload.spills_rows() {
                 MEMORY_ROWS_MAX
             } else {
                 Limits::default().transaction_memory_rows_max

@@ -63,6 +63,9 @@ pub enum SimWorkload {
     Advisory,
     /// Transactions spill their rows as hidden writes. It also runs only on request.
     Hidden,
+    /// Rows move between partitions that are detached, truncated and rewritten. It also runs only
+    /// on request.
+    Partitions,
     /// The leader is isolated in the middle of transactions. It also runs only on request.
     Deposed,
     /// Inserts and deletions fill bounded disks. It also runs only on request.
@@ -109,6 +112,11 @@ impl SimWorkload {
         if takes_part { self } else { Self::Documents }
     }
 
+    /// Whether its transactions keep only a few rows in memory.
+    pub(crate) fn spills_rows(self) -> bool {
+        matches!(self, Self::Hidden | Self::Partitions)
+    }
+
     /// Where it works, if that is nowhere else.
     fn collection(self) -> Option<&'static str> {
         match self {
@@ -119,6 +127,7 @@ impl SimWorkload {
             | Self::Locks
             | Self::Advisory
             | Self::Hidden
+            | Self::Partitions
             | Self::Deposed
             | Self::Disk
             | Self::Retention
@@ -142,6 +151,7 @@ impl SimWorkload {
             | Self::Locks
             | Self::Advisory
             | Self::Hidden
+            | Self::Partitions
             | Self::Deposed
             | Self::Disk
             | Self::Retention

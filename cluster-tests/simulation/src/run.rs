@@ -20,7 +20,7 @@ use crate::echo;
 use crate::finale;
 use crate::nemesis::Nemesis;
 use crate::node;
-use crate::plan::{SimOptions, SimPlan, name};
+use crate::plan::{SimOptions, SimPlan, SimWorkload, name};
 use crate::scratch;
 use crate::store::SimStoreRole;
 use crate::trace;
@@ -226,6 +226,9 @@ async fn everybody(world: Arc<SimWorld>) {
     let (workers, subscribers) =
         (futures::future::join_all(workers), futures::future::join_all(subscribers));
     futures::future::join4(workers, subscribers, beside, finale::check_recovery(&world)).await;
+    if world.plan.workload == SimWorkload::Partitions {
+        SimClient::new(world.clone()).check_leaks().await;
+    }
     finale::check_final_state(&world).await;
 }
 

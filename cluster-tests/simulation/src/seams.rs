@@ -172,7 +172,7 @@ impl Spawner for SimThreads {
 
     fn transaction(&self, work: Box<dyn FnOnce() + Send>) {
         // The transactions of other workloads never block, so they need no thread.
-        if !matches!(self.workload, SimWorkload::Hidden | SimWorkload::Waits) {
+        if !self.workload.spills_rows() && self.workload != SimWorkload::Waits {
             return self.blocking(work);
         }
         let delay = draw(&self.rng, self.slowness.lock().blocking);

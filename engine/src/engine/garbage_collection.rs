@@ -134,6 +134,7 @@ fn trim_history(
                             bytes += size;
                         }
                     }
+                    None if crate::planted!("chunks-kept") && keys::is_value_chunk(&former) => {}
                     None => batch.delete(INDEX_HISTORY, former),
                 }
             }

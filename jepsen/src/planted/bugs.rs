@@ -38,6 +38,15 @@ const fn hidden(name: &'static str, models: &'static str) -> PlantedBug {
     }
 }
 
+const fn partitions(name: &'static str, models: &'static str) -> PlantedBug {
+    PlantedBug {
+        name,
+        models,
+        caught_by: BugTrap::Simulation { from: 1, corruption: false, workload: Some("partitions") },
+        within_s: 300,
+    }
+}
+
 const fn deposed(name: &'static str, models: &'static str) -> PlantedBug {
     PlantedBug {
         name,
@@ -229,6 +238,10 @@ pub const BUGS: &[PlantedBug] = &[
     hidden("snapshot-without-marks", "a snapshot has the rows of a range, but not its mark"),
     hidden("copy-rows-sent-once", "a COPY that runs again misses rows that its node has sent"),
     hidden("abandoned-mark-kept", "a new leader does not roll back the marks of earlier terms"),
+    partitions("detach-unnoticed", "a subscriber continues although a partition has come or gone"),
+    partitions("move-seen-as-delete", "the feed loses a row that moves to another partition"),
+    partitions("generation-kept", "a truncated generation stays after its history has expired"),
+    partitions("chunks-kept", "a replaced large value stays after its history has expired"),
     corrupted(
         "torn-log-votes",
         "a node that dropped the tail of its log votes as if it had lost nothing",

@@ -127,7 +127,7 @@ impl ObservedTableWrite {
 
 /// Whether `refusal` is acceptable. A SQL error may be caused only by contention or an injected
 /// fault.
-fn is_expected(refusal: &proto::Refusal) -> bool {
+pub(crate) fn is_expected(refusal: &proto::Refusal) -> bool {
     let expected = [
         sqlstate::DEADLOCK_DETECTED,
         sqlstate::SERIALIZATION_FAILURE,

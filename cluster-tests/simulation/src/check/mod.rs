@@ -18,6 +18,7 @@ mod members;
 pub mod model;
 pub mod observed_history;
 pub mod oracle;
+pub mod partitions;
 mod records;
 pub mod results;
 pub mod seats;
@@ -155,6 +156,14 @@ pub struct SimCoverage {
     pub indexes_ready: u64,
     pub indexes_failed: u64,
     pub indexes_verified: u64,
+    /// Committed changes of the `partitions` workload.
+    pub partition_updates: u64,
+    pub partition_truncations: u64,
+    pub partition_switches: u64,
+    pub partition_rewrites: u64,
+    /// Its subscriber has rebuilt the table from events, or had to reload it.
+    pub tables_rebuilt: u64,
+    pub tables_reloaded: u64,
     pub seats_by_call: u64,
     pub seats_by_insert: u64,
     pub sold_out: u64,

@@ -19,7 +19,7 @@ use super::observed_history::{
     ObservedFeedPage, ObservedHistory, ObservedKeyUse, ObservedRead, ObservedReadSubject,
     ObservedRefusal, ObservedWrite, ObservedWriteEnd,
 };
-use super::{append, disk_space, hidden_writes, large_writes, locks, seats};
+use super::{append, disk_space, hidden_writes, large_writes, locks, partitions, seats};
 use crate::call::SimRefusalReason;
 use crate::clocks::{self, EXPIRING};
 use crate::freshness::PROBES;
@@ -93,6 +93,7 @@ fn is_unmodeled(collection: &str) -> bool {
         || collection == disk_space::FILLER
         || locks::COLLECTIONS.contains(&collection)
         || hidden_writes::COLLECTIONS.contains(&collection)
+        || partitions::COLLECTIONS.contains(&collection)
         || seats::COLLECTIONS.contains(&collection)
         || large_writes::COLLECTIONS.contains(&collection)
 }

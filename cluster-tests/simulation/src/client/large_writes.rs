@@ -110,7 +110,7 @@ impl SimClient {
     }
 
     /// The state of a random node. Reading a damaged one would find the damage on its behalf.
-    fn draw_view(&mut self) -> Option<Arc<StateView>> {
+    pub(super) fn draw_view(&mut self) -> Option<Arc<StateView>> {
         let node = self.draw_node();
         let host = self.world.places.get(&node)?;
         if host.disk.is_damaged(SimStoreRole::State) {

@@ -295,6 +295,13 @@ impl SimDisk {
         inner.damages_snapshots = false;
     }
 
+    /// What the node's open state holds now.
+    pub(crate) fn read_state(&self) -> Option<SimStoreContent> {
+        let inner = self.inner.lock();
+        let mut volumes = inner.volumes.values().rev();
+        volumes.find(|it| it.open && it.role() == SimStoreRole::State).map(|it| it.now.clone())
+    }
+
     /// True when the node's log holds a vote, and not the note that it is still learning what it
     /// had forgotten.
     pub fn has_learned(&self) -> bool {

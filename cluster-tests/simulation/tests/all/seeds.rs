@@ -226,6 +226,27 @@ fn large_writes_are_serializable() {
     assert!(is_reached, "no seed reached {missing:?}");
 }
 
+/// Runs seeds until each change of a partitioned table has committed, while a subscriber follows
+/// it.
+#[test]
+fn a_subscriber_rebuilds_a_partitioned_table_and_nothing_leaks() {
+    let mut missing = vec![
+        "partition_updates",
+        "partition_truncations",
+        "partition_switches",
+        "partition_rewrites",
+        "tables_rebuilt",
+        "tables_reloaded",
+    ];
+    let is_reached = [1, 4].into_iter().any(|from| {
+        let summary = run(from, 3, &["--workload=partitions"]);
+        assert!(summary.is_clean(), "{}\n{:#?}", summary.text(), summary.failed);
+        missing.retain(|counter| summary.seen[*counter] == 0);
+        missing.is_empty()
+    });
+    assert!(is_reached, "no seed reached {missing:?}");
+}
+
 /// Runs seeds until spilled rows have been both committed and reverted, amid readers and writers.
 #[test]
 fn hidden_writes_are_atomic() {

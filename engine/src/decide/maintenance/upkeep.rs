@@ -48,6 +48,9 @@ pub(in crate::decide) fn advance_watermarks(
             effects.push(Effect { kind: Some(Kind::ForgetRange(forget)) });
         }
         for generation in retired.iter().filter(|it| is_expired(it, revision, &pins)) {
+            if crate::planted!("generation-kept") {
+                break;
+            }
             let retired_revision = generation.retired_revision;
             let discard = proto::DiscardGeneration { collection_id, retired_revision };
             effects.push(Effect { kind: Some(Kind::DiscardGeneration(discard)) });

@@ -8,6 +8,7 @@ use aerodb_proto::Collection;
 
 use super::{EventImages, FeedEvent, FeedPage, FeedRange};
 use crate::document::query_error::QueryError;
+use crate::planted;
 use crate::query::view::{ChangeKind, StateView};
 
 /// The revision of an event, and its position there.
@@ -64,7 +65,7 @@ impl StateView {
     ) -> Result<(FeedPage, Option<EventKey>), QueryError> {
         self.check_retained(parent, range.since)?;
         let revisions = self.read_partition_revisions(parent)?;
-        let has_missed_change = range.since < revisions.changed;
+        let has_missed_change = range.since < revisions.changed && !planted!("detach-unnoticed");
         let mut merged = MergedEvents { range, events: Vec::new(), horizon: None };
         let settled = self.settled_revision(parent);
         if range.since >= settled {
@@ -102,6 +103,9 @@ impl StateView {
         horizon = horizon.filter(|(revision, _)| *revision <= settled);
         let split = horizon.filter(|(_, position)| *position > 0 || events.is_empty());
         for event in events.iter_mut().filter(|it| it.kind == ChangeKind::Delete) {
+            if planted!("move-seen-as-delete") {
+                break;
+            }
             self.resolve_move(images, parent, event)?;
         }
         Ok((FeedPage { items: events, more: horizon.is_some() }, split))

@@ -44,6 +44,7 @@ use super::hidden_batches::HiddenBatchReceiver;
 use super::lock_waiters::LockWaiters;
 use super::pipeline_depth::PipelineDepth;
 use super::{IntakeQueue, PendingCommand, ProposeResult, ProposerContext, ProposerControl};
+use crate::base::time::clock::Clock;
 use crate::base::types::{EntryResult, TypeConfig};
 use crate::connections::ConnectionRegistry;
 use crate::leadership::Leadership;

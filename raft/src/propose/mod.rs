@@ -34,7 +34,7 @@ use crate::base::applied_position::AppliedPosition;
 use crate::base::fence::Fence;
 use crate::base::metrics::Metrics;
 use crate::base::runtime::spawn::Spawner;
-use crate::base::time::clock::Clock;
+use crate::base::time::cluster_clock::ClusterClock;
 use crate::base::time::sleep_until_deadline;
 use crate::connections::ConnectionHost;
 use crate::leadership::Leadership;
@@ -51,7 +51,7 @@ pub(crate) struct ProposerContext {
     pub(crate) node_id: u64,
     pub(crate) raft: Raft,
     pub(crate) engine: Arc<Engine>,
-    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<ClusterClock>,
     /// Draws the secret of each epoch, from which SQL's random values derive.
     pub(crate) random: crate::base::runtime::Random,
     pub(crate) leadership: watch::Receiver<Leadership>,
@@ -193,6 +193,7 @@ impl ProposerLoop {
         );
         self.tasks.bulk.forget_round_trips();
         self.tasks.begin_grace_period();
+        self.context.clock.continue_from(self.context.engine.view()?.time_ms());
         let mut decider = Decider::begin(self.context.engine.clone(), term)?;
         let random = self.context.random.clone();
         decider.set_secret_source(move || {

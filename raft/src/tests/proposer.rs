@@ -36,7 +36,7 @@ async fn proposer_abandons_entries_in_flight_when_replication_stops() {
         node_id: 1,
         raft: node.consensus.raft.clone(),
         engine: node.storage.engine.clone(),
-        clock: node.upkeep.clock.clone(),
+        clock: node.upkeep.time.clone(),
         random: node.upkeep.random.clone(),
         leadership,
         applied: node.storage.applied.clone(),

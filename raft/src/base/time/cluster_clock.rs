@@ -60,11 +60,20 @@ struct ClockState {
     /// The offset of the agreed time from the monotonic clock, as of the last majority agreement.
     agreed_ms: Option<i64>,
     verdict: ClockAgreement,
+    /// Until the first agreement, cluster time is not before this.
+    earliest_ms: u64,
 }
 
 impl ClusterClock {
     pub(crate) fn new(own: Arc<dyn Clock>) -> Self {
         Self { own, state: Mutex::default() }
+    }
+
+    /// Notes the time of the last write, when this node begins to lead. Only a majority can move
+    /// time back from there. Otherwise a node that has restarted with a slow clock would date its
+    /// writes so early that they expire at once, with all history before them.
+    pub(crate) fn continue_from(&self, time_ms: u64) {
+        self.state.lock().earliest_ms = time_ms;
     }
 
     /// Result of the last comparison.
@@ -121,9 +130,11 @@ impl ClusterClock {
 impl Clock for ClusterClock {
     fn now_ms(&self) -> u64 {
         let (wall, monotonic) = (self.own.now_ms(), millis(self.own.monotonic()));
-        match self.state.lock().agreed_ms.map(|agreed| agreed + monotonic) {
+        let state = *self.state.lock();
+        match state.agreed_ms.map(|agreed| agreed + monotonic) {
             Some(agreed) if (wall as i64 - agreed).abs() > SKEW_MS_MAX => agreed.max(0) as u64,
-            _ => wall,
+            Some(_) => wall,
+            None => wall.max(state.earliest_ms),
         }
     }
 
@@ -225,6 +236,16 @@ mod tests {
         fn monotonic(&self) -> Duration {
             Duration::from_millis(self.monotonic_ms.load(Ordering::Relaxed) as u64)
         }
+    }
+
+    #[test]
+    fn only_a_majority_moves_time_before_the_last_write() {
+        let clock = ClusterClock::new(Arc::new(ManualClock::default()));
+        clock.continue_from(3_600_000);
+        clock.compare(&[VoterClock::Silent, VoterClock::Silent]);
+        assert_eq!(clock.now_ms(), 3_600_000);
+        clock.compare(&[VoterClock::Offset((0, 10)), VoterClock::Silent]);
+        assert_eq!(clock.now_ms(), 0);
     }
 
     /// A clock jump is ignored until a comparison shows that the majority agrees with it.

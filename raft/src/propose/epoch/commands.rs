@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::Epoch;
 use super::large_writes::is_large;
+use crate::base::time::clock::Clock;
 use crate::propose::bulk_queue::bulk_weight;
 use crate::propose::caller_queue::{CommandCost, QueuedCommand};
 use crate::propose::{AttemptId, PendingCommand, ProposeResult, find_commit_ticket, refusals};

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::Epoch;
 use super::large_writes::is_large;
+use crate::base::time::clock::Clock;
 use crate::propose::caller_queue::{CallerTurn, OVERDUE_TURNS_TIME, QueuedCommand};
 use crate::propose::worker::RunOrder;
 

@@ -282,7 +282,6 @@ impl SimClient {
                 ..Default::default()
             })
         });
-        let forgotten_keys = self.world.checker.lock().canon.forgotten;
         let mut is_emptied = false;
         while let Some(leak) = self.find_leak() {
             if Instant::now() >= deadline {
@@ -298,8 +297,6 @@ impl SimClient {
             }
             sleep(POLL_INTERVAL).await;
         }
-        // This wait lets the leader remove the idempotency keys that wrong clocks dated ahead.
-        self.world.checker.lock().canon.forgotten = forgotten_keys;
     }
 
     fn find_leak(&self) -> Option<String> {

@@ -143,7 +143,17 @@ pub(crate) fn check_partitions(
         return fail(format!("the constraint \"{name}\""));
     }
     match table.match_indexes(parent).into_iter().find(|(_, copy)| copy.is_none()) {
-        Some((index, _)) => fail(format!("its copy of the index \"{}\"", index.name)),
+        Some((index, _)) if index.is_constraint || index.is_primary => {
+            fail(format!("the constraint \"{}\"", index.name))
+        }
+        Some((index, _)) => {
+            let message = format!(
+                "partition \"{}\" must keep its copy of the index \"{}\"",
+                key.name, index.name
+            );
+            let error = SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message);
+            Err(advise(error, "Drop the index of the partitioned table instead."))
+        }
         None if table.primary_key != parent.primary_key => fail("the primary key".to_owned()),
         None => Ok(()),
     }

@@ -43,7 +43,6 @@ impl EffectWriter<'_> {
         }
         if let Some(after) = after.filter(|it| it.is_partitioned() && !before.is_partitioned()) {
             self.edit_partition_revisions(&after.name, |it| it.converted = revision)?;
-            self.partition_changes.changed_parents.insert(after.name.clone());
         }
         Ok(())
     }

@@ -16,14 +16,23 @@ use super::Catalog;
 #[derive(Clone, Debug, Default)]
 pub(super) struct PartitionIndex {
     parents: SharedMap<u32, ()>,
+    /// The tables that store the rows of their partitions themselves.
+    unconverted: SharedMap<u32, ()>,
     /// The IDs of the partitions, by the name of their parent.
     members: SharedMap<String, SharedMap<u32, ()>>,
+}
+
+fn find_declared_partitioning(collection: &Collection) -> Option<&SqlPartitioning> {
+    collection.sql_table.as_ref()?.declaration.as_ref()?.partitioning.as_ref()
 }
 
 impl PartitionIndex {
     pub(super) fn add(&mut self, collection: &Collection) {
         if collection.is_partitioned() {
             self.parents.insert(collection.id, ());
+        } else if find_declared_partitioning(collection).is_some() && collection.dropped().is_none()
+        {
+            self.unconverted.insert(collection.id, ());
         }
         if let Some(parent) = collection.parent_name() {
             self.members.get_or_default(parent.to_owned()).insert(collection.id, ());
@@ -33,6 +42,8 @@ impl PartitionIndex {
     pub(super) fn remove(&mut self, collection: &Collection) {
         if collection.is_partitioned() {
             self.parents.remove(&collection.id);
+        } else if find_declared_partitioning(collection).is_some() {
+            self.unconverted.remove(&collection.id);
         }
         if let Some(parent) = collection.parent_name()
             && let Some(members) = self.members.get_mut(parent)
@@ -64,6 +75,17 @@ impl Catalog {
         let mut partitions: Vec<_> = ids.filter_map(|id| self.by_id(*id)).collect();
         partitions.reverse();
         partitions
+    }
+
+    /// The partitioned tables of feature level 11, which store the rows of their partitions.
+    pub fn list_unconverted_tables(&self) -> impl Iterator<Item = &Arc<Collection>> {
+        self.partitions.unconverted.keys().filter_map(|id| self.by_id(*id))
+    }
+
+    /// The unqualified names of the partitions of those tables.
+    pub fn list_unconverted_partitions(&self) -> impl Iterator<Item = &str> {
+        let tables = self.list_unconverted_tables().filter_map(|it| find_declared_partitioning(it));
+        tables.flat_map(|it| &it.partitions).filter_map(|it| Some(it.name.as_ref()?.name.as_str()))
     }
 
     /// The collection `id`, followed by its partitions.

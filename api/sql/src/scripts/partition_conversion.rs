@@ -21,11 +21,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest pause after repeated failures. Each attempt blocks the table's writers.
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(900);
 
-fn has_shared_partitions(collection: &Collection) -> bool {
-    let declaration = collection.sql_table.as_ref().and_then(|it| it.declaration.as_ref());
-    !collection.is_partitioned() && declaration.is_some_and(|it| it.partitioning.is_some())
-}
-
 /// What the admin API has added to `collection` that its partitions would not enforce.
 fn find_obstacle(view: &StateView, collection: &Collection) -> Option<String> {
     let translated = collection.sql_table.as_ref()?.translation.as_ref()?.table.as_ref()?;
@@ -91,7 +86,7 @@ pub(crate) async fn convert_partitions(state: ApiState) {
             continue;
         }
         let tables: Vec<Arc<Collection>> =
-            view.collections().into_iter().filter(|it| has_shared_partitions(it)).collect();
+            state.catalog().list_unconverted_tables().cloned().collect();
         if tables.is_empty() {
             converted = Some(view.catalog_revision());
             pause = CHECK_INTERVAL;

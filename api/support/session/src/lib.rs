@@ -43,6 +43,7 @@ mod statement;
 mod temporary_objects;
 mod transaction;
 mod transaction_id;
+mod unconverted_partitions;
 
 use std::pin::Pin;
 use std::sync::{Arc, Weak};

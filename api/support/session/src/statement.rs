@@ -177,6 +177,9 @@ fn split_statements(script: &str) -> SqlResult<Vec<Arc<SessionStatement>>> {
 impl DatabaseSession {
     /// Splits a query string into its statements.
     pub async fn parse(&self, text: &str) -> SqlResult<Vec<Arc<SessionStatement>>> {
+        if self.names_unconverted_partition(text) {
+            Box::pin(self.wait_for_partitions(text)).await?;
+        }
         if text.len() <= INLINE_SOURCE_BYTES_MAX {
             return split_statements(text);
         }

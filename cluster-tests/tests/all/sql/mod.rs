@@ -20,7 +20,7 @@ mod migration_files;
 mod native_filters;
 mod oracle;
 mod outbound;
-mod partitions;
+pub(crate) mod partitions;
 mod persistence;
 mod policy_routes;
 mod policy_trials;

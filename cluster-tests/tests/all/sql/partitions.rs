@@ -74,3 +74,36 @@ async fn documents_and_their_feed_span_all_partitions() -> Result<()> {
     client.get(&format!("/api/visits/_changes?since={last}")).await?.expect_status(410)?;
     expect_rows(&client, "select n from first_site order by n", json!([[2], [4], [6]])).await
 }
+
+/// Restores `table` from the snapshot `old`, and returns the job once it has ended.
+pub(crate) async fn restore_table(client: &TestClient, table: &str) -> Result<serde_json::Value> {
+    let request = json!({ "collections": [table] });
+    let begun = client.post("/admin/snapshots/old/restore", &request).await?.ok()?.body;
+    let path = format!("/admin/restores/{}", begun["id"].as_str().context("no ID")?);
+    let has_ended = || async {
+        let job = client.get(&path).await?.ok()?.body;
+        anyhow::ensure!(job["state"] == "done" || job["state"] == "refused", "{job}");
+        Ok(job)
+    };
+    cluster_tests::wait_until(SOON, "the restore", has_ended).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_checks_foreign_keys_against_all_partitions() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    let client = cluster.client(1);
+    let schema = "
+        create table sites (id int primary key) partition by range (id);
+        create table all_sites partition of sites default;
+        create table pages (site int references sites);
+        insert into sites values (1); insert into pages values (1)";
+    client.run_sql(schema).await?.ok()?;
+    client.post("/admin/snapshots", &json!({ "name": "old" })).await?.ok()?;
+    client.run_sql("insert into sites values (2); update pages set site = 2").await?.ok()?;
+    for (table, state) in
+        [("all_sites", "refused"), ("sites", "refused"), ("pages", "done"), ("sites", "done")]
+    {
+        assert_eq!(restore_table(&client, table).await?["state"], state, "{table}");
+    }
+    expect_rows(&client, "select id from sites join pages on id = site", json!([[1]])).await
+}

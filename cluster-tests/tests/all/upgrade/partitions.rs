@@ -4,9 +4,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use anyhow::{Result, ensure};
 use cluster_tests::{Cluster, Options, wait_until};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{SOON, find_release, start_release, upgrade_node};
+use crate::sql::partitions::restore_table;
 
 const SCHEMA: &str = "
     alter database postgres set aerodb.postgres_rules = on;
@@ -84,4 +85,60 @@ async fn partitions_become_tables_under_load_and_after_a_failover() -> Result<()
     assert_eq!(orphan.body["sql"]["sqlstate"], "23503", "{}", orphan.body);
     client.with_token(None).get("/rest/v1/early_games").await?.expect_status(401)?;
     cluster.wait_converged(SOON).await.map(drop)
+}
+
+/// The number of events in the feed of `goals` after `since`.
+async fn count_events(cluster: &Cluster, since: &Value) -> Result<usize> {
+    let body =
+        cluster.client(2).get(&format!("/api/goals/_changes?since={since}")).await?.ok()?.body;
+    let lines = body.as_str().map_or_else(|| body.to_string(), str::to_owned);
+    let last: Value = serde_json::from_str(lines.lines().last().unwrap_or_default())?;
+    ensure!(last["type"] == "bookmark", "the feed ended with {last}");
+    Ok(lines.lines().count() - 1)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn history_and_snapshots_outlast_the_conversion() -> Result<()> {
+    let Some(release) = find_release() else { return Ok(()) };
+    let cluster = start_release(&release, Options::unproxied()).await;
+    let client = cluster.client(1);
+    client.run_sql(SCHEMA).await?.ok()?;
+    let snapshot = client.post("/admin/snapshots", &json!({ "name": "old" })).await?.ok()?.body;
+    client.query_rows("delete from goals where minute <= 2").await?;
+    for node in 1..=3 {
+        upgrade_node(&cluster, node).await?;
+    }
+    // These wait for the conversion.
+    client.query_rows("delete from even_goals where minute in (3, 4)").await?;
+    client.query_rows("delete from odd_goals where minute in (3, 4)").await?;
+    client.query_rows("insert into later_games (note) values ('new')").await?;
+
+    let revision = &snapshot["revision"];
+    assert_eq!(count_events(&cluster, revision).await?, 4);
+    let past = client.get(&format!("/api/goals?as_of={revision}&count=exact")).await?.ok()?.body;
+    assert_eq!(past["count"], 3000);
+    let path = "/admin/snapshots/old/differences?collection=goals";
+    let compared = &client.get(path).await?.ok()?.body["collections"][0];
+    assert_eq!(
+        json!([compared["added"], compared["changed"], compared["deleted"]]),
+        json!([0, 0, 4])
+    );
+
+    let counts = "select (select count(*) from games), (select count(*) from early_games),
+                    (select count(*) from even_goals) + (select count(*) from odd_goals)";
+    for (table, expected) in [("goals", [1501, 99, 3000]), ("games", [1500, 99, 3000])] {
+        let job = restore_table(&client, table).await?;
+        assert_eq!(job["state"], "done", "{job}");
+        assert_eq!(client.query_rows(counts).await?, json!([expected]));
+    }
+
+    client.query_rows("drop table odd_goals").await?;
+    let job = restore_table(&client, "goals").await?;
+    assert_eq!(job["problems"][0]["message"], "no partition accepts it: create one", "{job}");
+
+    client.query_rows("drop table goals").await?;
+    let job = restore_table(&client, "goals").await?;
+    assert_eq!(job["state"], "done", "{job}");
+    assert_eq!(client.query_rows(counts).await?, json!([[1500, 99, 3000]]));
+    Ok(())
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::{SearchPath, SqlCatalog, SqlFunction, expand_search_path};
-use crate::base::{FullName, SqlResult, sqlstate};
+use crate::base::{FullName, SqlError, SqlResult, sqlstate};
 use crate::builtins;
 use crate::catalog::absent::{
     can_be_built_in, explain_missing_type, is_absent_type, report_absent,
@@ -85,7 +85,18 @@ impl SqlCatalog {
             .restricted());
         }
         let table = system::find_relation(name, path)?;
-        table.ok_or_else(|| error!(sqlstate::UNDEFINED_TABLE, "relation \"{name}\" does not exist"))
+        table.ok_or_else(|| self.report_missing_table(name, path))
+    }
+
+    fn report_missing_table(&self, name: &QualifiedName, path: SearchPath<'_>) -> SqlError {
+        let mut error = error!(sqlstate::UNDEFINED_TABLE, "relation \"{name}\" does not exist");
+        let mut partitions = self.tables.values().flat_map(|it| &it.definition.shared_partitions);
+        if partitions.any(|it| expand_search_path(name, path).any(|key| key == it.name)) {
+            let hint = "A partition has its name again once all nodes are upgraded and the leader \
+                        has converted its table. Until then, use that table.";
+            error.hint = Some(hint.to_owned());
+        }
+        error
     }
 
     /// The sequence `name`, unless a table on the path has that name.

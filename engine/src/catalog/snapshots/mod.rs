@@ -158,6 +158,7 @@ impl NamedSnapshot {
         let last_layout = RowLayout::of(dropped.sql_table.as_deref())?;
         let revision = catalog.stable_revision(dropped.id, self.revision);
         let was_altered = !compare_columns(&saved, revision, dropped).is_empty()
+            || saved.is_partitioned() != dropped.is_partitioned()
             || saved_layout.describe_difference(&last_layout).is_some();
         // The copied rows have exactly the saved columns.
         was_altered.then(|| Collection {

@@ -795,6 +795,17 @@ impl SqlSchema {
         })
     }
 
+    /// The partition that accepts a document which is written to `table` without a statement.
+    pub(crate) fn route_document(
+        &self,
+        table: &MappedTable,
+        id: &str,
+        fields: &crate::document::json::Value,
+    ) -> SqlResult<&Arc<MappedTable>> {
+        let row = table.read_values(Some(id), fields)?;
+        self.mapped(self.catalog().route_row(&table.table, &row)?)
+    }
+
     /// The custom role `name`, if it owns a function.
     pub(crate) fn find_owner_role(&self, name: &str) -> Option<&Arc<OwnerRole>> {
         self.owner_roles.get(name)

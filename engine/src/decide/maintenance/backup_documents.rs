@@ -111,10 +111,7 @@ fn find_partition(
     }
     let schema = catalog.sql();
     let Some(table) = schema.table(target.id) else { return Ok(target) };
-    let route = || {
-        let row = table.read_values(Some(&document.id), &parse_document(&document.fields)?)?;
-        schema.mapped(schema.catalog().route_row(&table.table, &row)?)
-    };
+    let route = || schema.route_document(table, &document.id, &parse_document(&document.fields)?);
     let partition = route().map_err(|error| to_refusal(&error))?;
     Ok(TargetCollection::find(writer.overlay, &partition.collection, CREATE_ADVICE)?)
 }

@@ -103,7 +103,11 @@ pub(in crate::decide) fn begin(
     for collection in requested {
         // The change of SQL definitions is stored only once, with the first collection.
         let definitions = begin.definitions.as_deref().filter(|_| plans.is_empty());
-        plans.extend(plan_restore(writer, begin, &snapshot, collection, definitions)?);
+        let Some(plan) = plan_restore(writer, begin, &snapshot, collection, definitions)? else {
+            continue;
+        };
+        let partitions = plan_new_partitions(writer.overlay, collection, plan.target.id)?;
+        plans.extend(std::iter::once(plan).chain(partitions));
     }
     if plans.is_empty() {
         let detail =
@@ -264,6 +268,32 @@ fn plan_restore(
     let derives_sequences = destination.id != source.id && snapshot.sql.is_empty();
     let target = RestoreTarget { derives_sequences, ..target(destination.id, &requested.name) };
     Ok(Some(RestorePlan { target, undo, effect }))
+}
+
+/// If `saved` stored its rows itself, marks the partitions of the collection `id` that it is
+/// restored to. Each receives the rows that its bounds accept.
+fn plan_new_partitions(
+    overlay: &mut Overlay,
+    saved: &SnapshotCollection,
+    id: u32,
+) -> Result<Vec<RestorePlan>, DecideError> {
+    let catalog = overlay.catalog();
+    let mark = catalog.by_id(id).and_then(|it| it.restore()).cloned();
+    let Some(mark) = mark.filter(|_| saved.settings().is_some_and(|it| !it.is_partitioned()))
+    else {
+        return Ok(Vec::new());
+    };
+    let partitions: Vec<_> = catalog.list_partitions(id).into_iter().cloned().collect();
+    let plan = |partition: Arc<Collection>| {
+        let name = partition.name.clone();
+        let mark = CollectionRestore { name: name.clone(), definitions: None, ..mark.clone() };
+        Ok(RestorePlan {
+            target: RestoreTarget { name, id: partition.id, ..RestoreTarget::default() },
+            undo: SnapshotCollection::of(&partition),
+            effect: set_restore_mark(overlay, &partition, mark)?,
+        })
+    };
+    partitions.into_iter().map(plan).collect()
 }
 
 /// Carries the ID counter over, so that new rows do not get the IDs of restored ones.

@@ -66,9 +66,6 @@ fn find_problem(
     earlier: &Collection,
     current: Option<&Collection>,
 ) -> Option<&'static str> {
-    if current.is_some_and(|it| it.is_partitioned() && !earlier.is_partitioned()) {
-        return Some("now keeps its rows in partitions");
-    }
     let link = find_link(current.unwrap_or(earlier))?;
     if current.is_some() && find_link(earlier) != Some(link) {
         return Some("was attached after the snapshot");

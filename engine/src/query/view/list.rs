@@ -563,7 +563,8 @@ impl StateView {
         let run = QueryRun::new(self, collection, query, revision, expired, &actual);
         let (counter, alternative) = (plan.counter.as_ref(), plan.alternative.as_ref());
         let run = QueryRun { start, counter, alternative, ..run };
-        let ListResult { items, next, count } = if collection.is_partitioned() {
+        let is_partitioned = self.has_rows_in_partitions(collection.id, revision)?;
+        let ListResult { items, next, count } = if is_partitioned {
             run.read_partitioned_page()?
         } else if plan.access.is_ordered() {
             run.read_ordered_page(&plan.access)?

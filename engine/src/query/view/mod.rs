@@ -479,7 +479,7 @@ impl StateView {
         } else {
             self.catalog.settled_revision(collection.id, revision)
         };
-        if collection.is_partitioned() && revision < self.revision() {
+        if revision < self.revision() && self.has_rows_in_partitions(collection.id, revision)? {
             self.check_partitions_readable(collection, revision)?;
         }
         match self.check_retained(collection, revision) {

@@ -62,6 +62,23 @@ impl StateView {
         Ok(revisions.map_err(|error| Error::malformed("a partition", error))?)
     }
 
+    /// Whether the rows that the collection `id` had at `revision` are in its partitions. Those
+    /// from before its conversion are in its own history.
+    #[inline]
+    pub(super) fn has_rows_in_partitions(
+        &self,
+        id: u32,
+        revision: u64,
+    ) -> Result<bool, QueryError> {
+        if !self.catalog.is_partitioned(id) {
+            return Ok(false);
+        }
+        match self.catalog.by_id(id).filter(|_| revision < self.revision()) {
+            Some(parent) => Ok(revision >= self.read_partition_revisions(parent)?.converted),
+            None => Ok(true),
+        }
+    }
+
     /// Fails unless the current partitions of `parent` show its rows at `revision`.
     pub(super) fn check_partitions_readable(
         &self,

@@ -107,7 +107,7 @@ impl StateView {
         id: &[u8],
         revision: u64,
     ) -> Result<Option<DocumentRecord>, QueryError> {
-        if self.catalog.is_partitioned(collection) {
+        if self.has_rows_in_partitions(collection, revision)? {
             return self.search_partitions(collection, |partition| {
                 self.document_at(partition, id, self.catalog.settled_revision(partition, revision))
             });
@@ -123,7 +123,7 @@ impl StateView {
         keys: &PackedKeys,
         revision: u64,
     ) -> Result<Vec<Option<DocumentRecord>>, QueryError> {
-        if self.catalog.is_partitioned(collection) {
+        if self.has_rows_in_partitions(collection, revision)? {
             return keys
                 .iter()
                 .map(|key| self.document_at(collection, keys::doc_id(key), revision))
@@ -414,6 +414,11 @@ impl<'a> DocumentsAt<'a> {
             None => record.body(id)?,
         };
         Ok(BorrowedDocument { id, revision: record.revision, body })
+    }
+
+    /// The ID of the current document.
+    pub(in crate::query::view) fn current_id(&self) -> &[u8] {
+        self.find_stored().0
     }
 
     /// The ID and the stored record of the current document.

@@ -191,21 +191,21 @@ impl StateView {
         if collection.is_partitioned() {
             return self.merge_partition_changes(images, collection, range);
         }
-        self.read_own_changes(images, collection, range)
+        // A restore's writes become visible only when it has finished.
+        self.read_own_changes(images, collection, range, self.settled_revision(collection))
     }
 
-    /// Like [`Self::changes_in`], without the events of partitions.
+    /// Like [`Self::changes_in`], up to `last_visible` and without the events of partitions.
     pub(super) fn read_own_changes(
         &self,
         images: EventImages,
         collection: &Collection,
         range: FeedRange,
+        last_visible: u64,
     ) -> Result<(FeedPage, Option<(u64, u32)>), QueryError> {
         let FeedRange { since, position, limit, bytes_max, split_bytes, split_events } = range;
         self.check_retained(collection, since)?;
         let mut page = FeedPage::default();
-        // A restore's writes become visible only when it has finished.
-        let last_visible = self.settled_revision(collection);
         if since >= last_visible {
             return Ok((page, None));
         }

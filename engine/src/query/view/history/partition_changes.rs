@@ -71,10 +71,10 @@ impl StateView {
         if range.since >= settled {
             return Ok((FeedPage::default(), None));
         }
-        // A conversion moves all rows, so the table's own events end before it.
+        // A conversion changes no row, so the events that move them are skipped.
         if range.since < revisions.converted {
-            let (mut page, split) = self.read_own_changes(images, parent, range)?;
-            page.items.retain(|event| event.revision < revisions.converted);
+            let last = self.stable_revision(parent.id, revisions.converted - 1);
+            let (page, split) = self.read_own_changes(images, parent, range, last)?;
             merged.add(page, split);
         }
         for partition in self.list_partitions(parent) {
@@ -86,7 +86,8 @@ impl StateView {
             };
             self.check_retained(partition, range.since)?;
             if self.may_have_changed(partition, range.since) {
-                let (page, split) = self.read_own_changes(images, partition, range)?;
+                let last = self.settled_revision(partition);
+                let (page, split) = self.read_own_changes(images, partition, range, last)?;
                 merged.add(page, split);
             }
         }

@@ -73,7 +73,7 @@ impl QueryRun<'_> {
         read: MemberReads,
         mut visit: impl FnMut(&SourceDocument<'_>, &Value) -> Result<bool, QueryError>,
     ) -> Result<(), QueryError> {
-        if self.collection.is_partitioned() {
+        if self.view.has_rows_in_partitions(self.collection.id, self.revision)? {
             return self.visit_partitions(read, &mut visit);
         }
         let Some(alternative) = self.alternative else {

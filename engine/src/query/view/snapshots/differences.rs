@@ -2,15 +2,15 @@
 
 use std::cmp::Ordering;
 
+use super::past_rows::{PastRows, RowScope, RowWalk};
 use crate::document::body::BodyHeader;
 use crate::document::json;
 use crate::document::query_error::QueryError;
 use crate::prepare::fields_of;
 use crate::query::view::StateView;
-use crate::query::view::history::as_of::{BorrowedDocument, DocumentsAt};
+use crate::query::view::history::as_of::BorrowedDocument;
 use crate::query::view::scan::deadline::DeadlineCheck;
 use crate::storage::error::Error;
-use crate::storage::state::keys;
 
 /// The number of documents compared between two checks of the deadline.
 const COMPARED_PER_CHECK: u64 = 1_024;
@@ -83,6 +83,16 @@ impl StateView {
             }
         }
         let view = view.as_ref().unwrap_or(self);
+        // Partitions are compared on their own, unless only one side has them.
+        let (mut before, mut now) = (PastRows::from(before), PastRows::from(now));
+        match (
+            self.has_rows_in_partitions(before.id, before.revision)?,
+            self.has_rows_in_partitions(now.id, now.revision)?,
+        ) {
+            (true, false) if now.id != 0 => before.scope = RowScope::Partitions,
+            (false, true) if before.id != 0 => now.scope = RowScope::Partitions,
+            _ => {}
+        }
         let mut walk = DifferenceWalk::new(view, before, now, after, expired);
         let mut page = DifferencePage::default();
         while let Some(found) = walk.next()? {
@@ -96,40 +106,10 @@ impl StateView {
     }
 }
 
-/// One of the two revisions, and its current document.
-struct WalkSide<'v> {
-    documents: DocumentsAt<'v>,
-    has_document: bool,
-}
-
-impl<'v> WalkSide<'v> {
-    fn new(
-        view: &'v StateView,
-        collection: PastCollection,
-        after: Option<&str>,
-        expired: DeadlineCheck<'v>,
-    ) -> Self {
-        let ids = keys::ids_after(after);
-        let documents = view
-            .documents_at(collection.id, collection.revision, &ids, false)
-            .with_deadline(expired);
-        Self { documents, has_document: true }
-    }
-
-    fn advance(&mut self) -> Result<(), QueryError> {
-        self.has_document = self.has_document && self.documents.advance()?;
-        Ok(())
-    }
-
-    fn document(&self) -> Result<Option<BorrowedDocument<'_>>, QueryError> {
-        self.has_document.then(|| self.documents.borrow_current()).transpose()
-    }
-}
-
 /// The documents that differ, by id.
 pub(super) struct DifferenceWalk<'v> {
-    before: WalkSide<'v>,
-    now: WalkSide<'v>,
+    before: RowWalk<'v>,
+    now: RowWalk<'v>,
     /// Whether both sides are the same collection, in which equal revisions mean the same version.
     is_same_collection: bool,
     has_begun: bool,
@@ -140,15 +120,15 @@ pub(super) struct DifferenceWalk<'v> {
 impl<'v> DifferenceWalk<'v> {
     pub(super) fn new(
         view: &'v StateView,
-        before: PastCollection,
-        now: PastCollection,
+        before: PastRows,
+        now: PastRows,
         after: Option<&str>,
         expired: DeadlineCheck<'v>,
     ) -> Self {
         Self {
-            before: WalkSide::new(view, before, after, expired),
-            now: WalkSide::new(view, now, after, expired),
-            is_same_collection: before.id == now.id,
+            before: RowWalk::new(view, before, after, expired),
+            now: RowWalk::new(view, now, after, expired),
+            is_same_collection: before.id == now.id && before.scope == now.scope,
             has_begun: false,
             compared: 0,
             expired,
@@ -166,7 +146,7 @@ impl<'v> DifferenceWalk<'v> {
             if self.compared.is_multiple_of(COMPARED_PER_CHECK) && (self.expired)() {
                 return Err(QueryError::TooExpensive("the snapshot comparison timed out".into()));
             }
-            let (found, order) = match (self.before.document()?, self.now.document()?) {
+            let (found, order) = match (self.before.current()?, self.now.current()?) {
                 (None, None) => return Ok(None),
                 (Some(before), None) => {
                     (Some(build_difference(&before, DifferenceKind::Deleted)?), Ordering::Less)

@@ -9,6 +9,7 @@
 mod differences;
 mod obstacles;
 mod orphans;
+mod past_rows;
 mod restore;
 #[cfg(test)]
 mod tests;

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use aerodb_proto::{Collection, RestoreProblem};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::differences::{DifferenceKind, DifferenceWalk, PastCollection};
+use super::differences::{DifferenceKind, DifferenceWalk};
 use super::orphans::{KeySide, OrphanSearch, find_orphans};
+use super::past_rows::{PastRows, RowWalk};
 use crate::catalog::snapshots::{RestoreJob, truncate_restore_error};
 use crate::document::body;
 use crate::document::index::CompiledIndex;
@@ -17,8 +18,8 @@ use crate::document::json::Value;
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
+use crate::storage::state::INDEX;
 use crate::storage::state::entry_id::EntryId;
-use crate::storage::state::{INDEX, keys};
 
 /// The maximum number of problems that are described. All are counted.
 const DESCRIBED_MAX: usize = 20;
@@ -61,11 +62,12 @@ impl ObstacleSearch<'_> {
 
     /// The source that a collection is restored from, or `None` if the restore drops it or does not
     /// touch it.
-    fn find_source(&self, collection: u32) -> Option<PastCollection> {
+    fn find_source(&self, collection: u32) -> Option<PastRows> {
         let target = self.job.collections.iter().find(|target| target.id == collection)?;
         // `goes` means that the restore drops the collection.
-        let restore = self.view.catalog.by_id(collection)?.restore().filter(|_| !target.goes)?;
-        Some(PastCollection { id: restore.source_id, revision: restore.source_revision })
+        self.view
+            .select_restored_rows(self.view.catalog.by_id(collection)?)
+            .filter(|_| !target.goes)
     }
 
     fn is_dropped(&self, collection: u32) -> bool {
@@ -95,7 +97,7 @@ impl ObstacleSearch<'_> {
         &mut self,
         collection: &Collection,
         name: &str,
-        source: PastCollection,
+        source: PastRows,
     ) -> Result<(), QueryError> {
         let view = self.view;
         // Every referenced collection must exist after the restore, even if no document uses the
@@ -126,8 +128,7 @@ impl ObstacleSearch<'_> {
         if was_dropped
             && view.catalog.indexes(collection.id).iter().any(|index| index.reference().is_some())
         {
-            let all = keys::ids_after(None);
-            let mut documents = view.documents_at(source.id, source.revision, &all, false);
+            let mut documents = RowWalk::new(view, source, None, &|| false);
             while let Some(document) = documents.next()? {
                 let id = String::from_utf8_lossy(document.id);
                 self.check_references(collection.id, name, &id, document.body)?;
@@ -135,11 +136,15 @@ impl ObstacleSearch<'_> {
         }
         // Compare the current state with the snapshot: `Deleted` means that the restore deletes the
         // document.
-        let now = PastCollection { id: collection.id, revision: view.revision() };
+        let now = view.select_latest_rows(collection.id);
         let mut walk = DifferenceWalk::new(view, now, source, None, &|| false);
         while let Some(found) = walk.next()? {
             match found.kind {
                 DifferenceKind::Deleted => self.check_referrers(collection.id, name, &found.id)?,
+                _ if collection.is_partitioned() => {
+                    let message = "no partition accepts it: create one".to_owned();
+                    self.record_obstacle(name, &found.id, message);
+                }
                 DifferenceKind::Added | DifferenceKind::Changed => {
                     let document =
                         view.document_at(source.id, found.id.as_bytes(), source.revision)?;
@@ -174,13 +179,21 @@ impl ObstacleSearch<'_> {
                     None => view.catalog.get(&key.collection),
                 };
                 let Some(parent) = parent.filter(|parent| parent.is_sql_table()) else { continue };
-                let Some(parent_after) = self.find_final_state(parent.id) else { continue };
-                if self.find_source(table.id).is_some() == self.find_source(parent.id).is_some() {
+                let parts = view.catalog.list_with_partitions(parent.id);
+                let is_restored = |id: &u32| self.find_source(*id).is_some();
+                if self.find_final_state(parent.id).is_none()
+                    || parts.iter().all(|part| is_restored(part) == is_restored(&table.id))
+                {
                     continue;
                 }
-                let child = KeySide { table, columns: &key.columns, after };
-                let parent =
-                    KeySide { table: parent, columns: &key.referenced, after: parent_after };
+                let now = vec![view.select_latest_rows(table.id)];
+                let child = KeySide { table, columns: &key.columns, now, after: vec![after] };
+                let parent = KeySide {
+                    table: parent,
+                    columns: &key.referenced,
+                    now: parts.iter().map(|it| view.select_latest_rows(*it)).collect(),
+                    after: parts.iter().filter_map(|it| self.find_final_state(*it)).collect(),
+                };
                 let name = name_table(table);
                 let link =
                     format!("foreign key {:?} of {name:?} to {:?}", key.name, key.collection);
@@ -207,10 +220,9 @@ impl ObstacleSearch<'_> {
         &mut self,
         index: &Arc<CompiledIndex>,
         name: &str,
-        source: PastCollection,
+        source: PastRows,
     ) -> Result<(), QueryError> {
-        let (view, all) = (self.view, keys::ids_after(None));
-        let mut documents = view.documents_at(source.id, source.revision, &all, false);
+        let mut documents = RowWalk::new(self.view, source, None, &|| false);
         let (mut values_seen, index_name) = (HashSet::new(), &index.definition.name);
         while let Some(document) = documents.next()? {
             let Ok(entries) = index.entries(&read_indexed_fields(index, document.body)?) else {
@@ -309,13 +321,13 @@ impl ObstacleSearch<'_> {
     }
 
     /// The contents of a collection after the restore, or `None` if it will not exist.
-    fn find_final_state(&self, collection: u32) -> Option<PastCollection> {
+    fn find_final_state(&self, collection: u32) -> Option<PastRows> {
         if let Some(source) = self.find_source(collection) {
             return Some(source);
         }
         let found = self.view.catalog.by_id(collection)?;
         let stays = !self.is_dropped(collection) && found.dropped().is_none();
-        stays.then(|| PastCollection { id: collection, revision: self.view.revision() })
+        stays.then(|| self.view.select_latest_rows(collection))
     }
 
     /// Whether a document will exist after the restore.

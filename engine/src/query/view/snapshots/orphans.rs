@@ -8,7 +8,7 @@ use aerodb_search::unicode17;
 use aerodb_sql::TextOrder;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::differences::PastCollection;
+use super::past_rows::{PastRows, RowWalk};
 use crate::catalog::field_access::name_field;
 use crate::document::body;
 use crate::document::ids::parse_integer_id;
@@ -18,7 +18,6 @@ use crate::document::order::list_sql_columns;
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
-use crate::storage::state::keys;
 
 /// The maximum number of keys of one table that are compared. Each takes 16 bytes.
 const KEYS_MAX: usize = 4_000_000;
@@ -27,8 +26,10 @@ const KEYS_MAX: usize = 4_000_000;
 pub(super) struct KeySide<'a> {
     pub(super) table: &'a Collection,
     pub(super) columns: &'a [String],
+    /// Its rows before the restore, in one part for each partition.
+    pub(super) now: Vec<PastRows>,
     /// Its rows after the restore.
-    pub(super) after: PastCollection,
+    pub(super) after: Vec<PastRows>,
 }
 
 /// What a restore does to one foreign key.
@@ -45,7 +46,7 @@ impl KeySide<'_> {
     fn visit_keys(
         &self,
         view: &StateView,
-        rows: PastCollection,
+        rows: PastRows,
         visit: &mut dyn FnMut(&[u8], u128) -> bool,
     ) -> Result<bool, QueryError> {
         let declared = list_sql_columns(self.table);
@@ -60,8 +61,7 @@ impl KeySide<'_> {
             TextOrder::from_locale(&named.locale, !named.is_nondeterministic).ok()
         };
         let orders: Vec<_> = columns.iter().map(|it| find_order(it).unwrap_or_default()).collect();
-        let all = keys::ids_after(None);
-        let mut documents = view.documents_at(rows.id, rows.revision, &all, false);
+        let mut documents = RowWalk::new(view, rows, None, &|| false);
         let mut key = Vec::new();
         'rows: while let Some(document) = documents.next()? {
             let fields = body::read(document.body, &members)
@@ -93,21 +93,26 @@ impl KeySide<'_> {
         Ok(true)
     }
 
-    /// Adds the keys of `rows` that `is_wanted` accepts to a set, unless there are too many.
+    /// Adds the keys of `parts` that `is_wanted` accepts to a set, unless there are too many.
     fn collect_keys(
         &self,
         view: &StateView,
-        rows: PastCollection,
+        parts: &[PastRows],
         is_wanted: impl Fn(u128) -> bool,
     ) -> Result<Option<HashSet<u128>>, QueryError> {
         let mut found = HashSet::new();
-        let is_complete = self.visit_keys(view, rows, &mut |_, key| {
-            if is_wanted(key) {
-                found.insert(key);
+        for rows in parts {
+            let is_complete = self.visit_keys(view, *rows, &mut |_, key| {
+                if is_wanted(key) {
+                    found.insert(key);
+                }
+                found.len() <= KEYS_MAX
+            })?;
+            if !is_complete {
+                return Ok(None);
             }
-            found.len() <= KEYS_MAX
-        })?;
-        Ok(is_complete.then_some(found))
+        }
+        Ok(Some(found))
     }
 }
 
@@ -119,22 +124,23 @@ pub(super) fn find_orphans(
     parent: &KeySide<'_>,
     count_max: usize,
 ) -> Result<OrphanSearch, QueryError> {
-    let now = |side: &KeySide<'_>| PastCollection { id: side.table.id, revision: view.revision() };
-    let Some(targets) = parent.collect_keys(view, now(parent), |_| true)? else {
+    let Some(targets) = parent.collect_keys(view, &parent.now, |_| true)? else {
         return Ok(OrphanSearch::TooLarge);
     };
     // A dropped table has no rows that could have been allowed.
     let is_allowed = |key| child.table.dropped().is_none() && !targets.contains(&key);
-    let allowed = child.collect_keys(view, now(child), is_allowed)?;
+    let allowed = child.collect_keys(view, &child.now, is_allowed)?;
     drop(targets);
-    let targets = parent.collect_keys(view, parent.after, |_| true)?;
+    let targets = parent.collect_keys(view, &parent.after, |_| true)?;
     let Some((allowed, targets)) = allowed.zip(targets) else { return Ok(OrphanSearch::TooLarge) };
     let mut orphans = Vec::new();
-    child.visit_keys(view, child.after, &mut |id, key| {
-        if !targets.contains(&key) && !allowed.contains(&key) {
-            orphans.push(String::from_utf8_lossy(id).into_owned());
-        }
-        orphans.len() < count_max
-    })?;
+    for rows in &child.after {
+        child.visit_keys(view, *rows, &mut |id, key| {
+            if !targets.contains(&key) && !allowed.contains(&key) {
+                orphans.push(String::from_utf8_lossy(id).into_owned());
+            }
+            orphans.len() < count_max
+        })?;
+    }
     Ok(OrphanSearch::Found(orphans))
 }

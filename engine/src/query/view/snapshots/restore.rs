@@ -5,7 +5,7 @@
 use aerodb_proto::{EndRestore, RestoreBatch, RestoredDocument};
 use bytes::Bytes;
 
-use super::differences::{DifferenceKind, DifferenceWalk, PastCollection, fields};
+use super::differences::{DifferenceKind, DifferenceWalk, fields};
 use super::obstacles;
 use crate::catalog::snapshots::{RestoreJob, RestoreState};
 use crate::document::query_error::QueryError;
@@ -38,8 +38,11 @@ impl StateView {
         // changed since.
         let mut view: Option<Self> = None;
         for target in &job.collections {
-            let restore = self.catalog.by_id(target.id).and_then(|restoring| restoring.restore());
-            if let Some(restore) = restore.filter(|restore| restore.source_id != target.id) {
+            let Some(restoring) = self.catalog.by_id(target.id) else { continue };
+            // A partition has had the same changes of columns as its parent.
+            let table = self.catalog.find_parent(restoring).unwrap_or(restoring);
+            let is_foreign = |id| id != target.id && id != table.id;
+            if let Some(restore) = restoring.restore().filter(|it| is_foreign(it.source_id)) {
                 let base = view.as_ref().unwrap_or(self);
                 view = Some(base.with_columns_at(restore.source_id, restore.source_revision));
             }
@@ -70,12 +73,11 @@ impl StateView {
         };
         // A collection that the restore drops (`goes`) gets an empty batch.
         let restoring = self.catalog.by_id(target.id).filter(|_| !target.goes);
-        let Some(restore) = restoring.and_then(|restoring| restoring.restore()) else {
+        let Some(source) = restoring.and_then(|it| self.select_restored_rows(it)) else {
             return Ok(RestoreWork::Batch(batch));
         };
-        let source = PastCollection { id: restore.source_id, revision: restore.source_revision };
         // Compare with the partly restored state, which is hidden from other readers.
-        let now = PastCollection { id: target.id, revision: self.revision() };
+        let now = self.select_latest_rows(target.id);
         let after = Some(&*job.after).filter(|after| !after.is_empty());
         let (mut walk, mut bytes) = (DifferenceWalk::new(self, now, source, after, &|| false), 0);
         while let Some(found) = walk.next()? {

@@ -98,12 +98,13 @@ async fn count_events(cluster: &Cluster, since: &Value) -> Result<usize> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn history_and_snapshots_outlast_the_conversion() -> Result<()> {
+async fn history_snapshots_and_project_files_outlast_the_conversion() -> Result<()> {
     let Some(release) = find_release() else { return Ok(()) };
     let cluster = start_release(&release, Options::unproxied()).await;
     let client = cluster.client(1);
     client.run_sql(SCHEMA).await?.ok()?;
     let snapshot = client.post("/admin/snapshots", &json!({ "name": "old" })).await?.ok()?.body;
+    let files = client.get("/admin/project").await?.ok()?.body["files"].take();
     client.query_rows("delete from goals where minute <= 2").await?;
     for node in 1..=3 {
         upgrade_node(&cluster, node).await?;
@@ -112,6 +113,10 @@ async fn history_and_snapshots_outlast_the_conversion() -> Result<()> {
     client.query_rows("delete from even_goals where minute in (3, 4)").await?;
     client.query_rows("delete from odd_goals where minute in (3, 4)").await?;
     client.query_rows("insert into later_games (note) values ('new')").await?;
+
+    let push = client.request(reqwest::Method::PUT, "/admin/project?dry_run=true");
+    let compared = push.json(&json!({ "files": files, "sql": true })).send().await?.ok()?.body;
+    assert_eq!(compared["changes"], json!([]));
 
     let revision = &snapshot["revision"];
     assert_eq!(count_events(&cluster, revision).await?, 4);

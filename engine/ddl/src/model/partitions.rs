@@ -111,6 +111,11 @@ impl TableDeclaration {
     pub(crate) fn list_shared_partitions(&self) -> impl Iterator<Item = &FullName> {
         self.partitioning.iter().flat_map(|it| it.shared_bounds.keys())
     }
+
+    /// Whether it stores the rows of its partitions itself.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.partitioning.is_some() && !self.is_partitioned()
+    }
 }
 
 impl ModelTable {

@@ -22,6 +22,7 @@ pub(crate) mod rewrites;
 pub(crate) mod search_path;
 mod sequence_moves;
 pub(crate) mod session_parameters;
+mod shared_files;
 mod stored_collections;
 pub(crate) mod stored_state;
 pub(crate) mod table_changes;
@@ -274,12 +275,9 @@ fn plan_replacement(
         if origin != FileOrigin::Project {
             reader.open_sequences = unstated_grants::list_generated_sequences(&statements);
         }
-        let shared = old
-            .model
-            .tables()
-            .iter()
-            .filter(|(_, it)| it.partitioning.is_some() && !it.is_partitioned());
+        let shared = old.model.tables().iter().filter(|(_, it)| it.is_shared());
         reader.shared_tables = shared.map(|(key, _)| key.clone()).collect();
+        reader.shared_tables.extend(shared_files::list_shared_tables(&statements, origin));
         // A revert must restore each key exactly as it was.
         if revert_origins.is_none() {
             for (key, table) in old.model.tables() {
@@ -294,6 +292,7 @@ fn plan_replacement(
                 {
                     access_conversion::convert_files(&mut reader, &old)?;
                 }
+                shared_files::convert_tables(&mut reader, &old.model)?;
                 reader.model.inherit_key_order(Some(&old.model));
                 reader.model.lenient_helpers.clone_from(&old.model.lenient_helpers);
                 reader.model.inherit_stored(&old.model, origins);

@@ -2,8 +2,8 @@
 //!
 //! A request is identified by the revision at which it was made, and runs in two phases:
 //!
-//! 1. The leader expires the history that is due, and removes the values of dropped columns from
-//!    the rows. A new leader repeats the phase.
+//! 1. The leader expires the history that is due, removes the values of dropped columns from the
+//!    rows, and packs the JSON rows of tables. A new leader repeats the phase.
 //! 2. Each node compacts its own files, and stores locally which request it has completed. A node
 //!    that was down therefore does so when it returns.
 

@@ -392,7 +392,7 @@ impl Decider {
             }
             Op::PurgeCollection(id) => maintenance::snapshots::purge(&mut writer, *id)?,
             Op::EraseDroppedValues(batch) => {
-                maintenance::vacuum::erase_dropped_values(overlay, batch, stamp)?
+                maintenance::vacuum::rewrite_rows(overlay, batch, stamp)?
             }
             Op::RunSql(run) => sql::run(&mut writer, run, command)?,
             Op::ApplyMigration(apply) => {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use aerodb_proto::NewDocument;
 use bytes::Bytes;
 
-use crate::base::time::{RFC3339_BYTES, rfc3339_bytes};
+use crate::base::time::{RFC3339_BYTES, rfc3339_bytes, unix_ms};
 use crate::document::input::SYSTEM_FIELDS;
 use crate::document::json::{self, MemberNames, MembersReader, SpliceResult, Value};
 use crate::storage::error::Error;
@@ -90,6 +90,12 @@ impl<'b> BodyHeader<'b> {
             .strip_prefix(b"\"")?;
         let quote = document.len() - id.len() - 1;
         Some(Self { id: &document[quote..quote + end + 2], end: document.len() - rest.len() })
+    }
+
+    /// The `_updated_at` of the `document` that has this header.
+    pub(crate) fn read_updated_ms(&self, document: &[u8]) -> Option<u64> {
+        let closing_quote = self.end - 1;
+        unix_ms(str::from_utf8(&document[closing_quote - RFC3339_BYTES..closing_quote]).ok()?)
     }
 }
 

@@ -92,8 +92,8 @@ async fn run_pending(
     Ok(())
 }
 
-/// Runs the leader's phase: erases the values of dropped columns, expires history, and records that
-/// the nodes can compact.
+/// Runs the leader's phase: erases the values of dropped columns, packs JSON rows, expires history,
+/// and records that the nodes can compact.
 async fn rewrite_rows(node: &Arc<RaftNode>, mut record: VacuumRecord) -> Result<(), VacuumError> {
     snapshots::remove_unneeded(node, &snapshots::EvictionPacer::default()).await;
     let scope = record.find_scope_after(record.rewritten);
@@ -113,7 +113,7 @@ async fn rewrite_rows(node: &Arc<RaftNode>, mut record: VacuumRecord) -> Result<
                 return Ok(());
             }
             let find = move |engine: &Engine| {
-                engine.view()?.find_dropped_values(collection, requested, after.as_deref())
+                engine.view()?.find_rows_to_rewrite(collection, requested, after.as_deref())
             };
             let Some((batch, last_id)) = read_state(node, find).await? else { break };
             if !batch.ids.is_empty() {

@@ -6,6 +6,7 @@ use proto::effect::Kind;
 
 use super::snapshots::list_pins;
 use crate::catalog::column_changes::DroppedValues;
+use crate::catalog::sql::row_formats::ByteaForm;
 use crate::decide::base::error::DecideError;
 use crate::decide::base::{CommitStamp, DONE, OperationDecision};
 use crate::decide::overlay::Overlay;
@@ -13,8 +14,9 @@ use crate::storage::error::Error;
 use crate::storage::state::record::{DocumentRecord, describe_rewrite};
 use crate::storage::state::{DOC, keys};
 
-/// Removes the values of dropped columns that no snapshot needs from the rows of `batch`.
-pub(in crate::decide) fn erase_dropped_values(
+/// Removes the values of dropped columns that no snapshot needs from the rows of `batch`, and packs
+/// those of a table that are JSON.
+pub(in crate::decide) fn rewrite_rows(
     overlay: &mut Overlay,
     batch: &proto::EraseDroppedValues,
     stamp: CommitStamp,
@@ -27,6 +29,8 @@ pub(in crate::decide) fn erase_dropped_values(
     let changes = overlay.catalog().column_changes(collection_id);
     let dropped =
         DroppedValues { changes, pins: &pins, up_to_revision: batch.up_to_revision, watermark };
+    let table = overlay.catalog().sql().table(collection_id);
+    let bytea_form = ByteaForm::at_level(overlay.feature_level());
     let applied = overlay.snapshot();
     let mut effects = Vec::new();
     let mut shortened = Vec::new();
@@ -35,7 +39,12 @@ pub(in crate::decide) fn erase_dropped_values(
         let key = keys::doc(collection_id, id.as_bytes());
         let Some(stored) = applied.get(DOC, &key).map_err(Error::from)? else { continue };
         let record = DocumentRecord::decode_pair(&*applied, &key, stored).map_err(Error::from)?;
-        if let Some(body) = dropped.remove_from(record.revision, record.body.view())? {
+        let cleaned = dropped.remove_from(record.revision, record.body.view())?;
+        let packed = table.and_then(|table| {
+            let body = cleaned.as_ref().unwrap_or(&record.body).clone();
+            table.repack(id, &DocumentRecord { body, ..record }, bytea_form)
+        });
+        if let Some(body) = packed.or(cleaned) {
             let rewrite =
                 describe_rewrite(collection_id, id.clone().into(), record.revision, &body);
             effects.push(proto::Effect { kind: Some(Kind::RewriteDoc(rewrite)) });

@@ -119,6 +119,27 @@ impl SqlMigration {
         Ok(())
     }
 
+    /// Has the cluster pack the rows that were copied before their tables existed. That continues
+    /// in the background, and keeps the revisions on which the ledger relies.
+    pub(super) async fn pack_rows(
+        &self,
+        client: &ClusterClient,
+        result: &mut MoveResult,
+    ) -> anyhow::Result<()> {
+        let collections = &self.adoption.collections;
+        // An empty list would vacuum the whole database.
+        if collections.is_empty() {
+            return Ok(());
+        }
+        let request =
+            ApiRequest::post("/admin/vacuum").json(&json!({ "collections": collections }))?;
+        if let Err(error) = client.send(&request).await {
+            let reason = explain_refusal(error)?;
+            result.remark(format!("the rows take more space until `aerodb vacuum`: {reason}"));
+        }
+        Ok(())
+    }
+
     /// Whether the cluster keeps the definitions of an earlier run, which differ from these.
     pub(super) fn is_outdated(&self) -> bool {
         matches!(self.state, SqlState::Refused(_))

@@ -150,6 +150,10 @@ impl ProjectMove<'_> {
         }
         self.transfer.move_waiting().await?;
         self.transfer.result.records.truncate(counted);
+        if is_pending {
+            let ProjectTransfer { clients, result, .. } = &mut self.transfer;
+            sql.pack_rows(&clients[0], result).await?;
+        }
         Ok(())
     }
 

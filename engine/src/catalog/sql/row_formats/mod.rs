@@ -2,8 +2,8 @@
 //! *cells*, one for each field, and a table can mix them.
 //!
 //! From feature level 11, rows are written as `packed` rows. Earlier rows are `json` until their
-//! next update. Only this module chooses between the two for a table. Code that also serves
-//! collections reads a JSON row as the document that it is.
+//! next update or vacuum. Only this module chooses between the two for a table. Code that also
+//! serves collections reads a JSON row as the document that it is.
 
 mod decoding;
 mod json;
@@ -17,6 +17,7 @@ use self::json::MemberLocator;
 use self::packed::SlotLocator;
 pub(crate) use self::packed::count_string_bytes;
 use super::tables::{MappedTable, TableKind};
+use crate::document::body::BodyHeader;
 use crate::document::json::MemberNames;
 use crate::storage::state::body::{BodyView, RecordBody, RowStamp};
 use crate::storage::state::record::DocumentRecord;
@@ -131,6 +132,27 @@ impl MappedTable {
             return RecordBody::packed(&document.id, stamp, row);
         }
         json::encode(document, stamp)
+    }
+
+    /// The packed row that has exactly the JSON of `stored`, unless that is packed already.
+    pub(crate) fn repack(
+        &self,
+        id: &str,
+        stored: &DocumentRecord,
+        bytea_form: ByteaForm,
+    ) -> Option<RecordBody> {
+        let BodyView::Json(json) = stored.body.view() else { return None };
+        let header = BodyHeader::of(json)?;
+        let members = &json[header.end..];
+        let fields = [b"{", members.strip_prefix(b",").unwrap_or(members)].concat();
+        let document = NewDocument { id: id.to_owned(), fields: fields.into() };
+        let stamp = RowStamp {
+            revision: stored.revision,
+            created_ms: stored.created_ms,
+            updated_ms: header.read_updated_ms(json)?,
+        };
+        let packed = RecordBody::packed(id, stamp, self.pack_document(&document, bytea_form)?);
+        (packed.to_json() == json).then_some(packed)
     }
 }
 

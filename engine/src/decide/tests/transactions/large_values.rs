@@ -269,3 +269,26 @@ fn every_version_has_its_values_and_none_outlives_its_history() {
         clients.finish();
     }
 }
+
+#[test]
+fn a_vacuum_packs_json_rows_without_changing_them() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    let stored = crate::testing::put("files", "1", r#"{"n":7,"body":"a \"quoted\" text"}"#);
+    assert!(clients.leader.submit(&crate::testing::create("files")).changed);
+    assert!(clients.leader.submit(&stored).changed);
+    define(&mut clients.leader, describe_files());
+    let read = |leader: &TestLeader| {
+        let view = leader.node.view();
+        view.read_settled_record(&view.collection("files").unwrap(), "1").unwrap().unwrap()
+    };
+    let before = read(&clients.leader);
+    assert!(before.body.packed_row().is_none());
+
+    let view = clients.leader.node.view();
+    let id = view.collection("files").unwrap().id;
+    let (batch, _) = view.find_rows_to_rewrite(id, u64::MAX, None).unwrap().unwrap();
+    assert!(clients.leader.submit(&command(Op::EraseDroppedValues(batch))).changed);
+    let after = read(&clients.leader);
+    assert!(after.body.packed_row().is_some());
+    assert_eq!((after.revision, &after.body[..]), (before.revision, &before.body[..]));
+}

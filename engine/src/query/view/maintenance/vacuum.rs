@@ -126,19 +126,21 @@ impl StateView {
     }
 
     /// Examines some rows after the ID `after` for values of columns that were dropped up to
-    /// `up_to_revision`. Returns the batch that erases them and the last ID examined, or `None` at
-    /// the end of the collection.
+    /// `up_to_revision`, and for JSON that can be packed. Returns the batch that rewrites them and
+    /// the last ID examined, or `None` at the end of the collection.
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn find_dropped_values(
+    pub fn find_rows_to_rewrite(
         &self,
         collection_id: u32,
         up_to_revision: u64,
         after: Option<&str>,
     ) -> Result<Option<(EraseDroppedValues, String)>, QueryError> {
         let changes = self.catalog.column_changes(collection_id);
-        if changes.is_empty() {
+        let can_pack =
+            self.catalog.sql().table(collection_id).is_some_and(|it| it.has_typed_rows());
+        if changes.is_empty() && !can_pack {
             return Ok(None);
         }
 
@@ -163,7 +165,7 @@ impl StateView {
             // The cleaned copy exists only if the row has dropped values. It is discarded here,
             // because the leader computes it again when it runs the batch.
             let cleaned_copy = dropped.remove_from(record.revision, record.body.view())?;
-            if cleaned_copy.is_some() {
+            if cleaned_copy.is_some() || (can_pack && record.body.packed_row().is_none()) {
                 batch.ids.push(id.clone());
             }
             last_id = Some(id);

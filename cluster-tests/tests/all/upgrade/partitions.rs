@@ -14,6 +14,7 @@ const SCHEMA: &str = "
     create table games (id serial primary key, note text) partition by range (id);
     create table early_games partition of games for values from (0) to (100);
     create table later_games partition of games default;
+    create index on early_games (note);
     alter table early_games enable row level security;
     create policy open on early_games using (true);
     grant select on early_games to anon;

@@ -61,6 +61,9 @@ pub(super) fn convert_tables(
                     table.indexes.push(index.clone());
                 }
             }
+            table.indexes.sort_by_key(|index| {
+                stored.indexes.iter().position(|it| it.name == index.name).unwrap_or(usize::MAX)
+            });
         }
     }
     Ok(())

@@ -105,5 +105,12 @@ async fn a_restore_checks_foreign_keys_against_all_partitions() -> Result<()> {
     {
         assert_eq!(restore_table(&client, table).await?["state"], state, "{table}");
     }
-    expect_rows(&client, "select id from sites join pages on id = site", json!([[1]])).await
+    expect_rows(&client, "select id from sites join pages on id = site", json!([[1]])).await?;
+
+    // The snapshot has the rows of a dropped table only under the names of its partitions.
+    client.query_rows("drop table sites cascade").await?;
+    client.get("/api/sites?as_of=old").await?.expect_status(410)?;
+    let saved = client.get("/api/all_sites?as_of=old").await?.ok()?.body;
+    assert_eq!(saved["items"].as_array().map(Vec::len), Some(1));
+    Ok(())
 }

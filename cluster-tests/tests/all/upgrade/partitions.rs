@@ -110,7 +110,8 @@ async fn history_snapshots_and_project_files_outlast_the_conversion() -> Result<
     for node in 1..=3 {
         upgrade_node(&cluster, node).await?;
     }
-    // These wait for the conversion.
+    wait_for_table(&cluster, "early_games").await?;
+    wait_for_table(&cluster, "even_goals").await?;
     client.query_rows("delete from even_goals where minute in (3, 4)").await?;
     client.query_rows("delete from odd_goals where minute in (3, 4)").await?;
     client.query_rows("insert into later_games (note) values ('new')").await?;
@@ -132,6 +133,9 @@ async fn history_snapshots_and_project_files_outlast_the_conversion() -> Result<
 
     let counts = "select (select count(*) from games), (select count(*) from early_games),
                     (select count(*) from even_goals) + (select count(*) from odd_goals)";
+    // A rename discards the revision of the conversion, which a restore must not need.
+    client.query_rows("alter table goals rename to hits").await?;
+    client.query_rows("alter table hits rename to goals").await?;
     for (table, expected) in [("goals", [1501, 99, 3000]), ("games", [1500, 99, 3000])] {
         let job = restore_table(&client, table).await?;
         assert_eq!(job["state"], "done", "{job}");
@@ -142,9 +146,10 @@ async fn history_snapshots_and_project_files_outlast_the_conversion() -> Result<
     let job = restore_table(&client, "goals").await?;
     assert_eq!(job["problems"][0]["message"], "no partition accepts it: create one", "{job}");
 
-    client.query_rows("drop table goals").await?;
-    let job = restore_table(&client, "goals").await?;
+    client.query_rows("drop table goals, games").await?;
+    let job = restore_table(&client, "games").await?;
     assert_eq!(job["state"], "done", "{job}");
-    assert_eq!(client.query_rows(counts).await?, json!([[1500, 99, 3000]]));
+    wait_for_table(&cluster, "early_games").await?;
+    assert_eq!(client.query_rows("select count(*) from later_games").await?, json!([[1401]]));
     Ok(())
 }

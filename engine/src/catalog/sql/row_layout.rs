@@ -27,9 +27,9 @@ pub struct RowLayout {
     primary_key: Vec<String>,
     /// The name and the definition of each constraint that a restore does not check.
     constraints: Vec<(String, String)>,
-    /// The same for the foreign keys that are native references. One stops being that when the
-    /// partitions of its target become tables.
-    references: Vec<(String, String)>,
+    /// The definitions of the foreign keys that are native references. One becomes a constraint
+    /// when the partitions of its target become tables.
+    references: Vec<String>,
     /// For a backup: the ID and the creation time of the collection, and the backup's revision.
     origin: Option<(u32, u64, u64)>,
     /// The names of the saved columns that are known to have been dropped.
@@ -71,7 +71,7 @@ impl RowLayout {
             enum_labels: column.enum_labels.clone(),
         });
         let checks = table.checks.iter().map(|it| (it.name.clone(), it.expression.clone()));
-        let describe_key = |key: &aerodb_proto::SqlForeignKey| {
+        let keys = table.foreign_keys.iter().filter(|key| !key.has_reference).map(|key| {
             let mut link = format!("{} -> {}", key.columns.join(", "), key.collection);
             // These collations decide which rows match.
             let columns = table.columns.iter().filter(|it| key.columns.contains(&it.name));
@@ -80,9 +80,12 @@ impl RowLayout {
                 link += &format!(" collate \"{}\"", collation.locale);
             }
             (key.name.clone(), link)
-        };
-        let keys = table.foreign_keys.iter().filter(|key| !key.has_reference).map(describe_key);
-        let references = table.foreign_keys.iter().filter(|key| key.has_reference);
+        });
+        let native = table.translation.as_ref().and_then(|it| it.table.as_ref());
+        let references = native.into_iter().flat_map(|it| &it.references).filter_map(|reference| {
+            let column = table.columns.iter().find(|it| *name_field(it) == reference.field)?;
+            Some(format!("{} -> {}", column.name, reference.collection))
+        });
         let triggers = table.triggers.iter().filter_map(|source| {
             let (name, _) = source.strip_prefix(CONSTRAINT_TRIGGER)?.split_once('"')?;
             Some((name.to_owned(), name.to_owned()))
@@ -91,7 +94,7 @@ impl RowLayout {
             columns: columns.collect(),
             primary_key: table.primary_key.clone(),
             constraints: checks.chain(keys).chain(triggers).collect(),
-            references: references.map(describe_key).collect(),
+            references: references.collect(),
             ..Self::default()
         })
     }
@@ -247,8 +250,8 @@ impl RowLayout {
             differences.push("the primary key was changed".to_owned());
         }
         for (name, definition) in &current.constraints {
-            let mut satisfied = self.constraints.iter().chain(&self.references);
-            if !satisfied.any(|(_, saved)| is_same_sql(saved, definition, &renamed)) {
+            let mut satisfied = self.constraints.iter().map(|it| &it.1).chain(&self.references);
+            if !satisfied.any(|saved| is_same_sql(saved, definition, &renamed)) {
                 differences.push(format!("constraint \"{name}\" was added or changed"));
             }
         }

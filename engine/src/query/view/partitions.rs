@@ -74,6 +74,10 @@ impl StateView {
             return Ok(false);
         }
         match self.catalog.by_id(id).filter(|_| revision < self.revision()) {
+            // A drop discards the revision of the conversion.
+            Some(parent) if parent.dropped().is_some() => {
+                Ok(!self.documents_at(id, revision, &keys::ids_after(None), false).advance()?)
+            }
             Some(parent) => Ok(revision >= self.read_partition_revisions(parent)?.converted),
             None => Ok(true),
         }
@@ -85,7 +89,8 @@ impl StateView {
         parent: &Collection,
         revision: u64,
     ) -> Result<(), QueryError> {
-        if revision < self.read_partition_revisions(parent)?.changed {
+        let is_dropped = self.keeps_dropped(parent);
+        if is_dropped || revision < self.read_partition_revisions(parent)?.changed {
             return Err(QueryError::Compacted { oldest: self.oldest_revision(parent)? });
         }
         for partition in self.list_partitions(parent) {

@@ -137,6 +137,18 @@ impl StateView {
             .collect()
     }
 
+    /// Like [`Self::document_at`], without the rows of partitions.
+    pub(in crate::query::view) fn read_own_version(
+        &self,
+        collection: u32,
+        id: &[u8],
+        revision: u64,
+    ) -> Result<Option<DocumentRecord>, QueryError> {
+        let stored = self.read_stored_document(&keys::doc(collection, id))?;
+        let latest = self.catalog.upgrade_record(collection, stored)?;
+        self.find_version_at(collection, id, latest, revision)
+    }
+
     /// The record of the version that [`Self::get`] returns.
     pub(crate) fn read_settled_record(
         &self,

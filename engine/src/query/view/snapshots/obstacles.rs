@@ -147,7 +147,7 @@ impl ObstacleSearch<'_> {
                 }
                 DifferenceKind::Added | DifferenceKind::Changed => {
                     let document =
-                        view.document_at(source.id, found.id.as_bytes(), source.revision)?;
+                        view.read_own_version(source.id, found.id.as_bytes(), source.revision)?;
                     let Some(document) = document else { continue };
                     self.check_document(collection.id, name, &found.id, &document.body)?;
                     if !was_dropped {
@@ -354,7 +354,7 @@ impl ObstacleSearch<'_> {
                 let refers = match self.find_source(*referrer) {
                     None => true,
                     Some(source) => {
-                        match view.document_at(source.id, referrer_id, source.revision)? {
+                        match view.read_own_version(source.id, referrer_id, source.revision)? {
                             Some(restored) => index
                                 .ids(&read_indexed_fields(index, &restored.body)?)
                                 .ids

@@ -90,7 +90,7 @@ impl StateView {
             let restored = match found.kind {
                 DifferenceKind::Deleted => None,
                 DifferenceKind::Added | DifferenceKind::Changed => {
-                    self.document_at(source.id, found.id.as_bytes(), source.revision)?
+                    self.read_own_version(source.id, found.id.as_bytes(), source.revision)?
                 }
             };
             // Empty fields stand for a deletion.

@@ -289,10 +289,10 @@ impl SimClient {
             }
             if !is_emptied && let Some(view) = self.draw_view() {
                 let settings = Action::Define(build_command(shorten_history.clone()));
-                let statements = vec![
-                    build_truncation(&PARTITIONS.join(", ")),
-                    build_steps(&view, vec![settings]),
-                ];
+                // Discarding a truncated generation would also remove the chunks that have leaked.
+                let deletions = PARTITIONS.map(|it| SimStatement::Sql(format!("delete from {it}")));
+                let mut statements = Vec::from(deletions);
+                statements.push(build_steps(&view, vec![settings]));
                 is_emptied = self.run_statements(statements, SimTransactionEnd::Commit).await;
             }
             sleep(POLL_INTERVAL).await;

@@ -36,6 +36,8 @@ fn count_prepaid_units(value: &SqlValue, json_order: JsonOrder) -> usize {
         SqlValue::Text(_) | SqlValue::Json(_) => {
             1 + value.measure().0.min(PREPAID_BYTES_MAX) / BYTES_PER_UNIT
         }
+        // Each comparison folds the whole string, and other letters need a search in a table.
+        SqlValue::Citext(text) if !text.is_ascii() => 1 + text.len() / COLLATED_BYTES_PER_UNIT,
         SqlValue::Citext(_) | SqlValue::Array(_) | SqlValue::Row(..) => {
             1 + value.measure().0 / BYTES_PER_UNIT
         }

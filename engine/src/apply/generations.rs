@@ -9,7 +9,7 @@ use crate::storage::error::Error;
 use crate::storage::generations::decode_generations;
 use crate::storage::kv::KvSnapshot;
 use crate::storage::state::marks::read_counters;
-use crate::storage::state::stored_event::{EVENT_BYTES_MIN, TruncationRecord};
+use crate::storage::state::stored_event::{EVENT_BYTES_MIN, RowSpan};
 use crate::storage::state::{CHANGE, INDEX_HISTORY, keys};
 
 /// The size that an index entry of a retired generation is assumed to have.
@@ -52,7 +52,7 @@ impl EffectWriter<'_> {
             + rows * EVENT_BYTES_MIN
             + entry_count * RETIRED_ENTRY_BYTES;
         counts.history_bytes_written += bytes;
-        let event = TruncationRecord { bytes, written: counts.history_bytes_written };
+        let event = RowSpan { bytes, written: counts.history_bytes_written };
         self.batch.put(CHANGE, keys::change(collection, revision, 0), event.encode());
 
         let mut generations = self.get_generations(collection)?;

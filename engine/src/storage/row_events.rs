@@ -7,7 +7,7 @@ use super::error::Error;
 use super::generations::{GenerationSnapshot, RetiredRows};
 use super::kv::{KvScan, KvSnapshot};
 use super::state::record::{ChangeKind, ChangeRecord};
-use super::state::stored_event::{StoredEvent, TruncationRecord};
+use super::state::stored_event::{RowSpan, StoredEvent};
 use super::state::{CHANGE, keys};
 
 /// Where a scan of events starts.
@@ -36,7 +36,7 @@ pub(crate) struct RowEvent {
 /// A truncation whose rows are being returned.
 struct OpenTruncation<'a> {
     revision: u64,
-    record: TruncationRecord,
+    record: RowSpan,
     rows: RetiredRows<'a>,
 }
 

@@ -12,14 +12,14 @@ pub(crate) const EVENT_BYTES_MIN: u64 = 32;
 /// The single event of a `TRUNCATE`. It stands for the deletion of each row of the generation that
 /// its revision has retired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TruncationRecord {
+pub(crate) struct RowSpan {
     /// The size that it adds to history. It includes [`EVENT_BYTES_MIN`] for each row.
     pub(crate) bytes: u64,
     /// As [`ChangeRecord::written`].
     pub(crate) written: u64,
 }
 
-impl TruncationRecord {
+impl RowSpan {
     pub(crate) fn encode(self) -> Vec<u8> {
         [&[VERSION_TRUNCATION][..], &self.bytes.to_le_bytes(), &self.written.to_le_bytes()].concat()
     }
@@ -44,7 +44,7 @@ impl TruncationRecord {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum StoredEvent {
     Row(ChangeRecord),
-    Truncation(TruncationRecord),
+    Truncation(RowSpan),
 }
 
 impl StoredEvent {
@@ -52,7 +52,7 @@ impl StoredEvent {
         let [VERSION_TRUNCATION, fields @ ..] = bytes else {
             return ChangeRecord::decode(bytes).map(Self::Row);
         };
-        let record = TruncationRecord::decode(fields).filter(|it| it.bytes <= it.written);
+        let record = RowSpan::decode(fields).filter(|it| it.bytes <= it.written);
         let corrupt = || Error::corruption("reading the state", "a truncation's event is corrupt");
         record.map(Self::Truncation).ok_or_else(corrupt)
     }

@@ -54,6 +54,7 @@ pub use storage::state::packed_row::RowView;
 pub use storage::state::record::LogRenderer;
 pub use storage::state::returned_body::ReturnedBody;
 pub use storage::state::row_cell::RowCell;
+pub use storage::state::row_run::expand_row_runs;
 
 pub use aerodb_search as search;
 pub use aerodb_sql::base::choose_omitted_columns;

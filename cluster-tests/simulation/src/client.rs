@@ -12,6 +12,7 @@ mod large_writes;
 mod locks;
 mod partitions;
 mod queries;
+mod references;
 mod seats;
 mod unique;
 mod waits;

@@ -61,6 +61,8 @@ pub(super) struct EffectWriter<'a> {
     pub(super) reverted: Option<u32>,
     /// The collection whose generation this run retires.
     pub(super) truncated: Option<u32>,
+    /// The collection into which this run inserts a [`proto::RowRun`].
+    pub(super) loaded: Option<u32>,
     /// The revision of the latest commit of hidden writes, and the history bytes of its ranges.
     pub(super) revealed: (u64, u64),
     /// The inconsistent indexes of each collection whose hidden writes the current command commits.
@@ -119,6 +121,7 @@ impl<'a> EffectWriter<'a> {
             expects_hidden_batch: false,
             reverted: None,
             truncated: None,
+            loaded: None,
             revealed: (0, 0),
             indexes_to_flag: Vec::new(),
             partition_changes: Default::default(),
@@ -334,6 +337,9 @@ impl<'a> EffectWriter<'a> {
             }
             Kind::IndexBatch(batch) => self.apply_index_batch(batch)?,
             Kind::HiddenBatch(batch) => self.apply_hidden_batch(batch)?,
+            Kind::RowRun(_) => {
+                return Err(Error::Inconsistent("a run of rows is not a batch of its own".into()));
+            }
             Kind::CommitHidden(collection) => self.commit_hidden(collection)?,
             Kind::ForgetRange(forget) => self.forget_range(forget)?,
             Kind::DiscardGeneration(discard) => self.discard_generation(discard)?,
@@ -361,7 +367,7 @@ impl<'a> EffectWriter<'a> {
 
     /// The key of a document in `doc`.
     #[inline]
-    fn build_key(&mut self, collection: u32, id: &[u8]) -> Bytes {
+    pub(super) fn build_key(&mut self, collection: u32, id: &[u8]) -> Bytes {
         self.shared.build(|key| {
             for part in keys::doc_parts(&collection.to_be_bytes(), id) {
                 key.extend_from_slice(part);
@@ -375,7 +381,10 @@ impl<'a> EffectWriter<'a> {
         let mut replaced =
             self.copy_to_history(collection, &put.id, &key, put.previous_revision)?;
         let document = RecordView::from_put(&put, revision);
-        let added_bytes = document.measure_json()?;
+        let mut added_bytes = document.measure_json()?;
+        if crate::planted!("value-uncounted") {
+            added_bytes -= put.large_values.iter().map(|it| it.content.len()).sum::<usize>();
+        }
         let referring = document.find_referring_row()?;
         let encoded = match referring {
             None => document.encode(),
@@ -759,6 +768,7 @@ fn takes_revision(kind: &Kind) -> bool {
     match kind {
         Kind::PutDoc(_)
         | Kind::DeleteDoc(_)
+        | Kind::RowRun(_)
         | Kind::CreateCollection(_)
         | Kind::DropCollection(_)
         | Kind::CommitHidden(_)

@@ -53,7 +53,7 @@ impl EffectWriter<'_> {
             + entry_count * RETIRED_ENTRY_BYTES;
         counts.history_bytes_written += bytes;
         let event = RowSpan { bytes, written: counts.history_bytes_written };
-        self.batch.put(CHANGE, keys::change(collection, revision, 0), event.encode());
+        self.batch.put(CHANGE, keys::change(collection, revision, 0), event.encode_truncation());
 
         let mut generations = self.get_generations(collection)?;
         let first_revision = std::mem::replace(&mut generations.current, revision);
@@ -61,6 +61,9 @@ impl EffectWriter<'_> {
         generations.retired.push(retired);
         self.put_generations(collection, &generations);
         self.truncated = Some(collection);
+        if crate::planted!("truncate-changes-catalog") {
+            self.meta.record_catalog_change();
+        }
         Ok(())
     }
 

@@ -12,17 +12,19 @@
 use aerodb_proto::effect::Kind;
 use aerodb_proto::hidden_batch::Action;
 use aerodb_proto::{
-    Batch, CollectionMarks, CommittedRange, Effect, ForgetRange, HiddenBatch, HiddenClear,
-    HiddenUndo, OpenMark,
+    Batch, CollectionMarks, CommittedRange, Effect, FEATURE_LEVEL_12, ForgetRange, HiddenBatch,
+    HiddenClear, HiddenUndo, OpenMark,
 };
 use bytes::Bytes;
 use prost::Message;
 
 use super::effects::EffectWriter;
 use super::indexes::PREFETCH_BATCH_ENTRIES;
+use super::row_runs::list_inserted_keys;
 use crate::storage::before_mark::FormerPair;
 use crate::storage::error::Error;
 use crate::storage::kv::{Cf, EmptyScan, KvScan, KvSnapshot};
+use crate::storage::state::entry_run::visit_batch_keys;
 use crate::storage::state::marks::{decode_marks, read_counters};
 use crate::storage::state::record::IndexEntry;
 use crate::storage::state::stored_event::StoredEvent;
@@ -59,7 +61,7 @@ impl EffectWriter<'_> {
             Some(Action::Write(writes)) => self.write_hidden(&*raw, collection, writes.effects),
             Some(Action::Clear(clear)) => self.clear(&*raw, collection, &clear),
             Some(Action::Truncate(_)) => {
-                self.record_undo(&*raw, collection, Vec::new())?;
+                self.record_undo(&*raw, collection, HiddenUndo::default())?;
                 self.retire_generation(&*raw, collection)
             }
             Some(Action::Revert(_)) => self.revert(&*raw, collection),
@@ -83,19 +85,19 @@ impl EffectWriter<'_> {
         Ok(())
     }
 
-    /// Stores the undo record of a write batch.
+    /// Stores the undo record of a write batch, whose new index entries are listed in `added`.
     fn record_undo(
         &mut self,
         raw: &dyn KvSnapshot,
         collection: u32,
-        added_index_keys: Vec<Bytes>,
+        added: HiddenUndo,
     ) -> Result<(), Error> {
         let mut marks = self.get_marks(collection)?;
         let mark = marks.open.as_mut().ok_or_else(|| unmarked_error(collection))?;
         let undo = HiddenUndo {
             revision: self.meta.revision,
-            added_index_keys,
             counters: read_counters(raw, collection)?,
+            ..added
         };
         self.batch.put(META, keys::hidden_undo(collection, mark.writes), undo.encode_to_vec());
         mark.writes += 1;
@@ -115,7 +117,7 @@ impl EffectWriter<'_> {
         collection: u32,
         clear: &HiddenClear,
     ) -> Result<(), Error> {
-        self.record_undo(raw, collection, Vec::new())?;
+        self.record_undo(raw, collection, HiddenUndo::default())?;
         let revision = self.meta.revision;
         let missing = || mark_error(collection, "lacks a row or an index entry to truncate");
         let end = keys::collection_end(collection);
@@ -156,6 +158,22 @@ impl EffectWriter<'_> {
         collection: u32,
         effects: Vec<Effect>,
     ) -> Result<(), Error> {
+        match &effects[..] {
+            [Effect { kind: Some(Kind::RowRun(run)) }] => {
+                self.insert_run(collection, run)?;
+                return self.record_undo(raw, collection, HiddenUndo::default());
+            }
+            [Effect { kind: Some(Kind::IndexBatch(batch)) }]
+                if batch.collection_id == collection
+                    && batch.progress.is_none()
+                    && self.meta.level_in_force() >= FEATURE_LEVEL_12 =>
+            {
+                self.indexes.add_batch(batch, self.meta.revision)?;
+                let added = HiddenUndo { added_run: Some(batch.clone()), ..HiddenUndo::default() };
+                return self.record_undo(raw, collection, added);
+            }
+            _ => {}
+        }
         self.prefetch_replaced(&effects)?;
         self.indexes.prefetch(self.store, &effects)?;
         for (position, effect) in effects.into_iter().enumerate() {
@@ -176,7 +194,7 @@ impl EffectWriter<'_> {
         }
         // The batch starts its run, so all added keys are its own.
         let added_index_keys = self.indexes.sort_added_keys();
-        self.record_undo(raw, collection, added_index_keys)
+        self.record_undo(raw, collection, HiddenUndo { added_index_keys, ..HiddenUndo::default() })
     }
 
     /// Undoes the latest write batch of `collection`, or removes its mark if no write batch is
@@ -219,6 +237,9 @@ impl EffectWriter<'_> {
         for key in undo.added_index_keys {
             self.batch.set(INDEX, key, None);
         }
+        if let Some(run) = &undo.added_run {
+            visit_batch_keys(run, |key, _| self.batch.delete(INDEX, key))?;
+        }
         let from = keys::change(collection, undo.revision, 0);
         let to = keys::change(collection, undo.revision + 1, 0);
         let mut events = raw.scan(CHANGE, &from, &to, false);
@@ -227,9 +248,17 @@ impl EffectWriter<'_> {
         let mut entries = Vec::new();
         while let Some((key, value)) = events.next()? {
             self.batch.delete(CHANGE, key);
-            let StoredEvent::Row(event) = StoredEvent::decode(value)? else {
-                self.reinstate_generation(collection, undo.revision)?;
-                continue;
+            let event = match StoredEvent::decode(value)? {
+                StoredEvent::Row(event) => event,
+                StoredEvent::Truncation(_) => {
+                    self.reinstate_generation(collection, undo.revision)?;
+                    continue;
+                }
+                StoredEvent::Inserts(..) if crate::planted!("load-kept-after-rollback") => continue,
+                StoredEvent::Inserts(_, ids) => {
+                    inserted.extend(list_inserted_keys(collection, ids)?);
+                    continue;
+                }
             };
             // Revision 0 means that the row had no previous version, so the batch inserted it.
             if event.previous == 0 {

@@ -80,6 +80,9 @@ impl EffectWriter<'_> {
         collection: u32,
         revision: u64,
     ) -> Result<(), Error> {
+        if crate::planted!("chunks-kept-after-rollback") {
+            return Ok(());
+        }
         let (from, to) = keys::value_range(collection, revision..revision + 1);
         // Range tombstones slow down reads, and most batches have no large value.
         if raw.share_files(collection)?.scan(INDEX_HISTORY, &from, &to, false).next()?.is_some() {

@@ -9,6 +9,7 @@ mod indexes;
 mod large_values;
 mod partitions;
 mod parts;
+mod row_runs;
 mod sessions;
 #[cfg(test)]
 mod tests;
@@ -81,6 +82,8 @@ pub(crate) struct ApplyBatch {
     pub(crate) reverted: Option<u32>,
     /// The collection whose generation is retired.
     pub(crate) truncated: Option<u32>,
+    /// The collection that receives a run of new rows.
+    pub(crate) loaded: Option<u32>,
 }
 
 /// Computes the writes of the first run of `entries` for the state whose counters are `meta`. Later
@@ -136,10 +139,11 @@ pub(crate) fn plan(
     }
     let reverted = writer.reverted;
     let truncated = writer.truncated;
+    let loaded = writer.loaded;
     let (meta, changed) = (writer.meta, writer.changed_collections());
     let mut batch = writer.finish()?;
     batch.put(META, keys::STATE, meta.encode_to_vec());
-    Ok(ApplyBatch { batch, meta, applied, changed, reverted, truncated })
+    Ok(ApplyBatch { batch, meta, applied, changed, reverted, truncated, loaded })
 }
 
 /// An entry takes effect only if it was logged in the term in which it was decided, and if the

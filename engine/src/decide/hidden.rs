@@ -5,7 +5,7 @@
 //! the table: until the commit, others read it as it was before.
 //!
 //! 1. The transaction's overlay marks its largest tables (`overlay/own_marks.rs`), and turns their
-//!    rows into batches (`overlay/spill.rs`).
+//!    rows into batches (`overlay/spill.rs`). A load bypasses it (`overlay/bulk_writer.rs`).
 //! 2. The batches wait in a queue (`locks/hidden_batches.rs`). The statement continues until it
 //!    needs their rows (`overlay/awaited_batches.rs`).
 //! 3. The decide task checks each batch here, and gives it a revision and a log entry.
@@ -40,6 +40,8 @@ pub(super) const MEASURED_BYTES_MIN: usize = 256 << 10;
 pub(super) const BATCH_BYTES: usize = 512 << 10;
 /// The maximum number of rows in a batch.
 pub(super) const BATCH_ROWS_MAX: usize = 2_000;
+/// The maximum number of entries in a batch that has only index entries.
+pub(super) const BATCH_ENTRIES_MAX: usize = 4_000;
 
 /// A hidden batch that has no revision yet.
 pub(super) struct PlannedBatch {
@@ -110,6 +112,9 @@ fn stamp_rows(
     stamp: CommitStamp,
 ) -> Result<(), Error> {
     for effect in effects {
+        if let Some(Kind::RowRun(run)) = &mut effect.kind {
+            run.created_ms = stamp.time_ms;
+        }
         let Some(Kind::PutDoc(put)) = &mut effect.kind else { continue };
         // A `previous_revision` of 0 means that the row is new.
         if put.previous_revision == 0 && put.created_ms == provisional_ms {

@@ -99,7 +99,7 @@ fn trim_history(
             }
             events += 1;
             bytes += value.len();
-            // The leader discards the generation of a truncation, through the log.
+            // Inserts replace nothing, and the leader discards the generation of a truncation.
             let StoredEvent::Row(event) = StoredEvent::decode(value)? else {
                 batch.delete(CHANGE, key);
                 continue;

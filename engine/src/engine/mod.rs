@@ -256,7 +256,12 @@ impl Engine {
         if let Some(collection) = plan.truncated {
             current.document_cache.evict_collection(collection, plan.meta.revision);
         }
-        current.document_cache.update(plan.batch.single_writes(DOC), plan.meta.revision);
+        // The rows of a load would displace the documents that are in use.
+        let documents = plan.batch.single_writes(DOC).map(|(key, document)| {
+            let is_loaded = plan.loaded.is_some_and(|table| table == keys::doc_collection(key));
+            (key, if is_loaded { None } else { document })
+        });
+        current.document_cache.update(documents, plan.meta.revision);
         current.derived_cache.record(&plan.batch, plan.meta.revision)?;
         if let Some(collection) = plan.reverted.or(plan.truncated) {
             current.derived_cache.evict_collection(collection);

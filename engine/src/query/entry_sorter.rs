@@ -1,4 +1,5 @@
-//! Computes and sorts the entries of a new index, for online builds and for transactions.
+//! Computes and sorts the entries of a new index, for online builds and for transactions, and
+//! those of a load.
 //!
 //! A *record* is the sortable encoding of one entry, and a *run* is a compressed batch of sorted
 //! records (`storage/state/entry_run.rs`).
@@ -139,11 +140,16 @@ impl EntrySorter {
         let members = reader.read_view(body).map_err(|e| Error::malformed("a document", e))?;
         let entries = index.new_entries(members, &mut self.scratch);
         for entry in entries.as_deref().unwrap_or_default() {
-            let (role, values) = split_entry(entry)?;
-            values.clone_into(&mut self.scratch);
-            self.push_entry(id, role)?;
+            self.add_entry(id, entry)?;
         }
         Ok(index.check_comparable(members).and(entries.map(drop)))
+    }
+
+    /// Adds an `entry` of the row `id`, in its log format.
+    pub(crate) fn add_entry(&mut self, id: &[u8], entry: &[u8]) -> Result<(), SortError> {
+        let (role, values) = split_entry(entry)?;
+        values.clone_into(&mut self.scratch);
+        self.push_entry(id, role)
     }
 
     /// Adds the entry whose values are in `scratch`.

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_engine::LogRenderer;
+use aerodb_engine::{LogRenderer, expand_row_runs};
 use aerodb_proto as proto;
 use bytes::Bytes;
 use proto::effect::Kind;
@@ -30,6 +30,8 @@ pub(crate) struct HiddenLog {
     pub(super) commits: BTreeMap<u64, TableRows>,
     /// The pairs of a table and a revision at which that table had hidden rows.
     pub(super) hidden: BTreeSet<(&'static str, u64)>,
+    pub(super) batch_revisions: BTreeSet<u64>,
+    pub(super) runs_loaded: u64,
     pub(super) spills_committed: u64,
     pub(super) spills_reverted: u64,
     pub(super) truncation_batches: u64,
@@ -72,7 +74,10 @@ impl HiddenLog {
                     let table = COLLECTIONS.into_iter().find(|name| *name == created.name);
                     self.tables.extend(table.map(|table| (created.id, table)));
                 }
-                Some(Kind::HiddenBatch(batch)) => self.add_batch(batch)?,
+                Some(Kind::HiddenBatch(batch)) => {
+                    self.batch_revisions.insert(effects.revision);
+                    self.add_batch(batch)?;
+                }
                 Some(Kind::CommitHidden(id)) => {
                     let batches = self.marks.remove(id).ok_or("a commit has no mark")?;
                     self.spills_committed += batches.len() as u64;
@@ -104,7 +109,11 @@ impl HiddenLog {
             (Some(Action::Mark(_)), None) => {
                 self.marks.insert(id, Vec::new());
             }
-            (Some(Action::Write(writes)), Some(batches)) => batches.push(writes.effects.clone()),
+            (Some(Action::Write(writes)), Some(batches)) => {
+                let is_run = |effect: &proto::Effect| matches!(effect.kind, Some(Kind::RowRun(_)));
+                self.runs_loaded += u64::from(writes.effects.iter().any(is_run));
+                batches.push(expand_row_runs(batch).map_err(|error| error.to_string())?);
+            }
             (Some(Action::Truncate(_)), Some(batches)) => {
                 self.truncation_batches += 1;
                 batches.push(cleared);

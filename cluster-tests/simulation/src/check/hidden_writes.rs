@@ -110,12 +110,19 @@ pub struct ObservedTableWrite {
 }
 
 impl ObservedTableWrite {
+    /// Whether `refusal` reports a row that a `COPY` has repeated.
+    fn has_caused(&self, refusal: &proto::Refusal) -> bool {
+        let code = refusal.sql.as_ref().and_then(|sql| SqlState::parse(&sql.sqlstate));
+        let mut pairs = self.changes.iter().flat_map(|change| change.ids.array_windows());
+        code == Some(sqlstate::UNIQUE_VIOLATION) && pairs.any(|[left, right]| left == right)
+    }
+
     /// Whether the response is consistent with the revision of its `commit`, if it has one.
     fn agrees_with(&self, commit: Option<u64>) -> bool {
         match &self.end {
             ObservedWriteEnd::Answered(outcome) => match &outcome.result {
                 Some(proto::outcome::Result::Refusal(refusal)) => {
-                    commit.is_none() && is_expected(refusal)
+                    commit.is_none() && (is_expected(refusal) || self.has_caused(refusal))
                 }
                 _ => commit == Some(outcome.revision),
             },
@@ -272,7 +279,11 @@ pub(crate) fn check(
     coverage.truncation_batches = log.truncation_batches;
     let last_rows = log.read_rows(u64::MAX);
     coverage.rows_copied = last_rows.keys().filter(|(table, _)| *table == LOADS).count() as u64;
+    coverage.runs_loaded = log.runs_loaded;
     check_writes(&log, &observed.table_writes)?;
+    if let Some(revision) = log.batch_revisions.intersection(&observed.catalog_revisions).next() {
+        return Err(format!("the hidden batch at revision {revision} has changed the catalog"));
+    }
     for read in &observed.table_reads {
         let ObservedTableRead { table, revision, .. } = *read;
         coverage.reads_in_hidden_ranges += u64::from(log.hidden.contains(&(table, revision)));

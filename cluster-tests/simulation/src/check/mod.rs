@@ -20,6 +20,7 @@ pub mod observed_history;
 pub mod oracle;
 pub mod partitions;
 mod records;
+pub mod references;
 pub mod results;
 pub mod seats;
 mod snapshots;
@@ -161,6 +162,9 @@ pub struct SimCoverage {
     pub partition_truncations: u64,
     pub partition_switches: u64,
     pub partition_rewrites: u64,
+    /// Committed checks of a foreign key to its parent, and truncations of a referenced table.
+    pub partition_key_checks: u64,
+    pub referenced_truncations: u64,
     /// Its subscriber has rebuilt the table from events, or had to reload it.
     pub tables_rebuilt: u64,
     pub tables_reloaded: u64,
@@ -198,6 +202,8 @@ pub struct SimCoverage {
     pub spills_reverted: u64,
     /// Hidden batches of `TRUNCATE`.
     pub truncation_batches: u64,
+    /// Hidden batches from the bulk writer.
+    pub runs_loaded: u64,
     /// The committed rows of `COPY`.
     pub rows_copied: u64,
     /// Reads at a revision at which their table had hidden rows, and feed pages that start at one.

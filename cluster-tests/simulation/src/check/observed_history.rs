@@ -160,4 +160,6 @@ pub struct ObservedHistory {
     pub table_writes: Vec<ObservedTableWrite>,
     /// Its reads.
     pub table_reads: Vec<ObservedTableRead>,
+    /// The revisions of the catalogs that its readers have seen.
+    pub catalog_revisions: std::collections::BTreeSet<u64>,
 }

@@ -94,6 +94,7 @@ fn is_unmodeled(collection: &str) -> bool {
         || locks::COLLECTIONS.contains(&collection)
         || hidden_writes::COLLECTIONS.contains(&collection)
         || partitions::COLLECTIONS.contains(&collection)
+        || super::references::COLLECTIONS.contains(&collection)
         || seats::COLLECTIONS.contains(&collection)
         || large_writes::COLLECTIONS.contains(&collection)
 }

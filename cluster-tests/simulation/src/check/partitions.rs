@@ -87,7 +87,9 @@ pub(crate) fn check_placement(view: &StateView) -> Result<(), CheckFailure> {
             return Err(CheckFailure::Violation(format!("{partition} has {row:?}")));
         }
         names.extend(rows.values().map(|row| row.name.clone()));
+        check_size(view, partition)?;
         if is_attached(view, partition) {
+            check_lookups(view, &rows)?;
             attached.extend(rows);
         }
     }
@@ -98,6 +100,30 @@ pub(crate) fn check_placement(view: &StateView) -> Result<(), CheckFailure> {
         return Err(CheckFailure::Violation(format!("{count} rows have the names {names:?}")));
     }
     compare(&read_rows(view, PARENT, None)?, &attached, "its partitions")
+}
+
+/// Checks that the size of `table`, which quotas limit, is that of its rows with their large values.
+fn check_size(view: &StateView, table: &str) -> Result<(), CheckFailure> {
+    let collection = view.collection(table).ok_or(CheckFailure::Unavailable)?;
+    let bodies = view.list(&collection, &ListQuery::of(2 * ROWS), &|| false)?.items;
+    let expected: usize = bodies.iter().map(|body| body.len()).sum();
+    let counted = view.stats(&collection)?.bytes;
+    if counted == expected as u64 {
+        return Ok(());
+    }
+    Err(CheckFailure::Violation(format!("{table} has {expected} bytes, but counts {counted}")))
+}
+
+/// Checks that the parent finds each of `rows` by its ID.
+fn check_lookups(view: &StateView, rows: &ShardRows) -> Result<(), CheckFailure> {
+    let parent = view.collection(PARENT).ok_or(CheckFailure::Unavailable)?;
+    let mut found = ShardRows::new();
+    for id in rows.keys() {
+        if let Some(document) = view.get(&parent, id)? {
+            found.insert(id.clone(), parse_row(&document.body)?);
+        }
+    }
+    compare(&found, rows, "one partition has")
 }
 
 fn compare(parent: &ShardRows, other: &ShardRows, source: &str) -> Result<(), CheckFailure> {

@@ -119,6 +119,9 @@ impl SimClient {
             while !reader.is_over() {
                 reader.read_table().await;
                 reader.read_table_feed().await;
+                if let Some(view) = reader.draw_view() {
+                    reader.world.history.lock().catalog_revisions.insert(view.catalog_revision());
+                }
                 reader.pause().await;
             }
         };
@@ -161,9 +164,14 @@ impl SimClient {
         changes
     }
 
-    /// Draws a `COPY` of new rows. It spills, so it waits for the lock on the table behind others.
+    /// Draws a `COPY` of new rows, whose last one is sometimes repeated. It becomes a load, so it
+    /// waits for the lock on the table behind others.
     fn draw_copy(&mut self, token: &str) -> SimCopy {
-        let ids = (0..self.rng.random_range(1..ROWS)).map(|row| format!("{token}-{row}")).collect();
+        let count = self.rng.random_range(1..ROWS);
+        let mut ids: Vec<_> = (0..count).map(|row| format!("{token}-{row}")).collect();
+        if self.rng.random_bool(0.2) {
+            ids.extend_from_within(count - 1..);
+        }
         let pause = Duration::from_millis(self.rng.random_range(0..20));
         SimCopy { table: LOADS, ids, value: self.rng.random_range(1..1_000), pause }
     }
@@ -219,7 +227,22 @@ impl SimClient {
             },
         };
         let end = self.send_transaction(transaction).await;
+        let copy = changes.iter().find(|change| change.table == LOADS);
+        let copied_id = copy.and_then(|change| change.ids.last().cloned());
         self.record_table_write(ObservedTableWrite { token, changes, end });
+        if let Some(id) = copied_id {
+            self.pause().await;
+            self.read_copied_row(id).await;
+        }
+    }
+
+    async fn read_copied_row(&mut self, id: String) {
+        let subject =
+            SimReadSubject::Get { collection: LOADS.to_owned(), id: id.clone(), as_of: None };
+        let Some(seen) = self.read_any_node(subject).await else { return };
+        let content = ObservedTableContent::Row(id, seen.bodies);
+        let read = ObservedTableRead { table: LOADS, revision: seen.revision, content };
+        self.world.history.lock().table_reads.push(read);
     }
 
     /// Increments a row by reading it and then replacing it. This takes no lock, so only the
@@ -273,7 +296,7 @@ impl SimClient {
     }
 
     async fn read_table_feed(&mut self) {
-        let table = self.draw_table();
+        let table = if self.rng.random_bool(0.3) { LOADS } else { self.draw_table() };
         let revision = self.draw_recent_revision();
         let limit = self.rng.random_range(1..3 * ROWS);
         let subject =

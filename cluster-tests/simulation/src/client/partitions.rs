@@ -14,14 +14,15 @@ use proto::sql_transaction_step::Action;
 use rand::RngExt;
 use tokio::time::{Instant, sleep};
 
-use super::SimClient;
 use super::command::wrap_operation;
+use super::{SimClient, references};
 use crate::check::hidden_writes::is_expected;
 use crate::check::observed_history::ObservedWriteEnd;
 use crate::check::partitions::{
     COLLECTIONS, CheckFailure, PARENT, PARTITION_WIDTH, PARTITIONS, ROWS, SubscriberProgress,
     TableSubscriber, check_placement, find_stored_pair, is_attached,
 };
+use crate::check::references::check_references;
 use crate::connection::{SimStatement, SimTransaction, SimTransactionEnd};
 use crate::run::DEADLINE;
 
@@ -41,6 +42,12 @@ enum TableChange {
     Switch,
     /// Converts a column, as a change of its type does.
     Rewrite,
+    /// Checks a foreign key to each row.
+    KeyCheck,
+    /// Adds documents that refer to the rows of another table.
+    NewReferences,
+    /// Truncates that table.
+    ReferencedTruncation,
 }
 
 fn build_column(name: &str, sql_type: &str) -> proto::SqlColumn {
@@ -100,9 +107,11 @@ fn build_definitions(catalog_revision: u64) -> Op {
             ..Default::default()
         })
     });
-    let records = COLLECTIONS.map(|name| (name, build_record(name))).to_vec();
+    let collections = collections.into_iter().chain(references::list_collections());
+    let mut records = COLLECTIONS.map(|name| (name, build_record(name))).to_vec();
+    records.extend(references::list_records());
     let records = change_records(catalog_revision, records);
-    Op::ChangeCatalog(build_command(collections.into_iter().chain([records])))
+    Op::ChangeCatalog(build_command(collections.chain([records])))
 }
 
 fn build_steps(view: &StateView, actions: Vec<Action>) -> SimStatement {
@@ -179,7 +188,8 @@ impl SimClient {
     fn follow_table(&mut self, subscriber: &mut TableSubscriber) {
         let Some(view) = self.draw_view() else { return };
         let limit = self.rng.random_range(1..3 * ROWS);
-        let progress = check_placement(&view).and_then(|()| subscriber.advance(&view, limit));
+        let checked = check_placement(&view).and_then(|()| check_references(&view));
+        let progress = checked.and_then(|()| subscriber.advance(&view, limit));
         let mut checker = self.world.checker.lock();
         match progress {
             Ok(SubscriberProgress::Rebuilt) => checker.coverage.tables_rebuilt += 1,
@@ -212,6 +222,14 @@ impl SimClient {
             }
             TableChange::Switch => vec![build_switch(view)],
             TableChange::Rewrite => vec![build_rewrite(view)],
+            TableChange::KeyCheck => references::build_key_check(),
+            TableChange::NewReferences => {
+                self.count += 1;
+                references::build_pets(&format!("{}-{}", self.number, self.count))
+            }
+            TableChange::ReferencedTruncation => {
+                vec![build_steps(view, vec![references::truncate_owners()])]
+            }
         }
     }
 
@@ -219,11 +237,14 @@ impl SimClient {
         let Some(view) = self.draw_view().filter(|it| it.collection(PARENT).is_some()) else {
             return;
         };
-        let change = match self.rng.random_range(0..12) {
+        let change = match self.rng.random_range(0..15) {
             0 => TableChange::Switch,
             1..4 if !is_attached(&view, PARTITIONS[1]) => TableChange::Switch,
             1..4 => TableChange::Truncation,
             4..6 => TableChange::Rewrite,
+            6 => TableChange::KeyCheck,
+            7 => TableChange::NewReferences,
+            8 => TableChange::ReferencedTruncation,
             _ => TableChange::Update,
         };
         let statements = self.build_statements(change, &view);
@@ -239,6 +260,9 @@ impl SimClient {
                 TableChange::Truncation => coverage.partition_truncations += 1,
                 TableChange::Switch => coverage.partition_switches += 1,
                 TableChange::Rewrite => coverage.partition_rewrites += 1,
+                TableChange::KeyCheck => coverage.partition_key_checks += 1,
+                TableChange::NewReferences => {}
+                TableChange::ReferencedTruncation => coverage.referenced_truncations += 1,
             }
         }
     }

@@ -235,6 +235,8 @@ fn a_subscriber_rebuilds_a_partitioned_table_and_nothing_leaks() {
         "partition_truncations",
         "partition_switches",
         "partition_rewrites",
+        "partition_key_checks",
+        "referenced_truncations",
         "tables_rebuilt",
         "tables_reloaded",
     ];
@@ -256,6 +258,7 @@ fn hidden_writes_are_atomic() {
         "truncation_batches",
         "rows_copied",
         "reads_in_hidden_ranges",
+        "runs_loaded",
         "validated_increments",
         "transactions_lost",
     ];

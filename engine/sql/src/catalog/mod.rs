@@ -172,6 +172,11 @@ impl SqlTrigger {
         self.state
     }
 
+    /// Whether it calls a function that a user has defined, or that enforces a constraint.
+    pub fn runs_function(&self) -> bool {
+        matches!(self.action, TriggerAction::Function(_))
+    }
+
     /// The name of the exclusion or unique constraint that it was generated to enforce.
     pub(crate) fn enforced_constraint(&self) -> Option<&str> {
         let TriggerAction::Function(FullName { schema, .. }) = &self.action else { return None };

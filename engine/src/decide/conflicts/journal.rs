@@ -158,6 +158,7 @@ impl WriteJournal {
                 }
                 Kind::NewSession(_)
                 | Kind::HiddenBatch(_)
+                | Kind::RowRun(_)
                 | Kind::ForgetRange(_)
                 | Kind::DiscardGeneration(_)
                 | Kind::RewriteDoc(_)

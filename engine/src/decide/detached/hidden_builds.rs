@@ -9,8 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use aerodb_proto::effect::Kind;
-use aerodb_proto::{Collection, Effect, IndexBatch};
+use aerodb_proto::Collection;
 use aerodb_sql::SortSpace;
 
 use super::build_errors::{check_cancelled, refuse_dangling, refuse_duplicate, refuse_unindexable};
@@ -18,7 +17,8 @@ use crate::catalog::column_changes::upgrade_record;
 use crate::catalog::sql::to_refusal;
 use crate::decide::base::error::DecideError;
 use crate::decide::definitions::indexes::SortedReferenceCheck;
-use crate::decide::overlay::{BatchSummary, Overlay};
+use crate::decide::hidden::BATCH_ENTRIES_MAX;
+use crate::decide::overlay::Overlay;
 use crate::document::body::BodyReader;
 use crate::document::index::CompiledIndex;
 use crate::query::entry_sorter::{
@@ -30,8 +30,6 @@ use crate::storage::state::entry_run::RunEntries;
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{DOC, keys};
 
-/// The maximum number of entries in a batch.
-const BATCH_ENTRIES_MAX: usize = 4_000;
 /// The maximum number of batches that wait in memory.
 const QUEUED_BATCHES_MAX: usize = 8;
 
@@ -54,6 +52,15 @@ pub(super) fn visit_stored_rows(
         visit(parse_id(keys::doc_id(key))?, &row)?;
     }
     Ok(())
+}
+
+impl From<SortError> for DecideError {
+    fn from(error: SortError) -> Self {
+        match error {
+            SortError::TemporaryFile(error) => to_refusal(&error).into(),
+            SortError::Storage(error) => error.into(),
+        }
+    }
 }
 
 /// Receives a row and its ID.
@@ -81,8 +88,7 @@ fn sort_entries(
                 Err(refuse_unindexable(index, id, &error))
             }
             Ok(_) => Ok(()),
-            Err(SortError::TemporaryFile(error)) => Err(to_refusal(&error).into()),
-            Err(SortError::Storage(error)) => Err(error.into()),
+            Err(error) => Err(error.into()),
         }
     })?;
     let is_cancelled = || overlay.detached.as_ref().is_some_and(|it| it.snapshot.is_cancelled());
@@ -152,21 +158,12 @@ fn queue_runs(
         let run = run.map_err(|error| to_refusal(&error))?.finish();
         check_cancelled(overlay)?;
         validate(overlay, &run)?;
-        let batch = IndexBatch {
-            collection_id: table.id,
-            index_id: index.definition.id,
-            documents: Vec::new(),
-            run: run.into(),
-            id_form: index.id_form().into(),
-            progress: None,
-        };
-        let summary = BatchSummary { collection: table.id, ..BatchSummary::default() };
         if queued_count == QUEUED_BATCHES_MAX {
             overlay.read_own_batches()?;
             queued_count = 0;
         }
         queued_count += 1;
-        overlay.queue_writes(vec![Effect { kind: Some(Kind::IndexBatch(batch)) }], summary);
+        overlay.queue_entries(table.id, index.definition.id, index.id_form(), run);
     }
     overlay.read_own_batches()
 }

@@ -276,11 +276,22 @@ impl CommandLocks {
         if state.find_conflicting_release(request).max(horizon) > self.snapshot.revision {
             if !self.snapshot.is_fixed {
                 self.conflict = Some(LockConflict::Stale);
-            } else if purpose != LockPurpose::Explicit && !request.is_advisory() {
+            } else if purpose != LockPurpose::Explicit
+                && !request.is_advisory()
+                && !(crate::planted!("write-after-truncate")
+                    && matches!(request.target, super::LockTarget::Table(_)))
+            {
                 self.conflict = Some(LockConflict::ConcurrentUpdate);
             }
         }
         true
+    }
+
+    /// Whether a transaction could acquire `request` now without a wait or a conflict.
+    pub(in crate::decide) fn is_uncontended(&self, request: &LockRequest) -> bool {
+        let state = self.table.state();
+        state.is_grantable(self.owner, request)
+            && state.find_conflicting_release(request).max(state.horizon) <= self.snapshot.revision
     }
 
     /// Whether `SKIP LOCKED` returns a row. It also skips one released since the snapshot.

@@ -13,7 +13,6 @@ use hashbrown::HashSet;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Overlay;
-use crate::base::hash_maps::{DocKey, DocRef};
 use crate::catalog::Catalog;
 use crate::decide::base::error::{DecideError, refuse_lost_transaction};
 use crate::decide::conflicts::read_set::RecordingSnapshot;
@@ -46,17 +45,28 @@ impl BatchWaiter {
     }
 }
 
-/// What the batches of one spill change.
+/// What the batches of one spill change. Keys are kept as hashes, because a collision only causes a
+/// needless wait.
 #[derive(Default)]
 pub(in crate::decide) struct SpilledKeys {
-    rows: Vec<DocKey>,
-    /// The hashes of the values whose entries they add to unique indexes, or remove from them. A
-    /// collision only causes a needless wait.
+    tables: BTreeSet<u32>,
+    rows: HashSet<u64>,
+    /// The values whose entries the batches add to unique indexes, or remove from them.
     unique_values: HashSet<u64>,
+}
+
+fn hash_row(table: u32, id: &[u8]) -> u64 {
+    xxh3_64_with_seed(id, table.into())
 }
 
 fn hash_value(index_prefix: [u8; 8], value: &[u8]) -> u64 {
     xxh3_64_with_seed(value, u64::from_be_bytes(index_prefix))
+}
+
+/// Like [`hash_value`], for the value's key in its index.
+fn hash_key(key: &[u8]) -> Option<u64> {
+    let (prefix, value) = key.split_first_chunk()?;
+    Some(hash_value(*prefix, value))
 }
 
 impl SpilledKeys {
@@ -77,40 +87,57 @@ impl SpilledKeys {
         }
     }
 
-    pub(super) fn add_row(&mut self, key: DocKey) {
-        self.rows.push(key);
+    /// Adds the unique value at the index key `key`.
+    pub(super) fn add_value(&mut self, key: &[u8]) {
+        self.unique_values.extend(hash_key(key));
+    }
+
+    pub(super) fn add_row(&mut self, table: u32, id: &str) {
+        self.tables.insert(table);
+        self.rows.insert(hash_row(table, id.as_bytes()));
+    }
+
+    pub(super) fn may_have_value(&self, key: &[u8]) -> bool {
+        hash_key(key).is_none_or(|hash| self.unique_values.contains(&hash))
+    }
+
+    pub(super) fn may_have_row(&self, table: u32, id: &[u8]) -> bool {
+        self.rows.contains(&hash_row(table, id))
+    }
+
+    /// Adds the keys of `other`.
+    pub(in crate::decide) fn append(&mut self, other: Self) {
+        self.tables.extend(other.tables);
+        self.rows.extend(other.rows);
+        self.unique_values.extend(other.unique_values);
     }
 }
 
 /// The unique indexes before the batches in flight.
 pub(super) struct AwaitedValues {
     before: Arc<RecordingSnapshot>,
-    /// See [`SpilledKeys::unique_values`].
-    changed: HashSet<u64>,
+    spilled: Arc<SpilledKeys>,
 }
 
 impl AwaitedValues {
     /// The state before the batches, unless they may change the entries of the unique value at
     /// `key`.
     pub(super) fn find_unaffected(&self, key: &[u8]) -> Option<&RecordingSnapshot> {
-        let (prefix, value) = key.split_first_chunk::<8>()?;
-        if self.changed.contains(&hash_value(*prefix, value)) { None } else { Some(&*self.before) }
+        if self.spilled.may_have_value(key) { None } else { Some(&*self.before) }
     }
 }
 
 /// The tables that the queued batches write, as they will be after those batches.
 struct AwaitedSnapshot {
     before: Arc<dyn KvSnapshot>,
-    written_rows: HashSet<DocKey>,
+    spilled: Arc<SpilledKeys>,
     waiter: BatchWaiter,
     after: OnceLock<Arc<dyn KvSnapshot>>,
 }
 
 impl AwaitedSnapshot {
     fn is_unwritten_row(&self, cf: Cf, key: &[u8]) -> bool {
-        cf == DOC
-            && str::from_utf8(keys::doc_id(key))
-                .is_ok_and(|id| !self.written_rows.contains(&DocRef(keys::doc_collection(key), id)))
+        cf == DOC && !self.spilled.may_have_row(keys::doc_collection(key), keys::doc_id(key))
     }
 
     fn wait(&self) -> kv::Result<&Arc<dyn KvSnapshot>> {
@@ -183,17 +210,16 @@ impl Overlay {
         let waiter = self.create_batch_waiter()?;
         let state = self.detached.as_mut().ok_or_else(refuse_lost_transaction)?;
         let revision = self.spill.last_revision.ok_or_else(refuse_lost_transaction)?;
-        let SpilledKeys { rows, unique_values } = spilled;
+        let spilled = Arc::new(spilled);
         self.spill.awaited_values =
-            Some(AwaitedValues { before: state.snapshot.clone(), changed: unique_values });
-        let tables: BTreeSet<u32> = rows.iter().map(|(table, _)| *table).collect();
+            Some(AwaitedValues { before: state.snapshot.clone(), spilled: spilled.clone() });
         let awaited: Arc<dyn KvSnapshot> = Arc::new(AwaitedSnapshot {
             before: state.view.share_state().2,
-            written_rows: rows.into_iter().collect(),
+            spilled: spilled.clone(),
             waiter,
             after: OnceLock::new(),
         });
-        state.view = Arc::new(state.view.with_routes(&awaited, revision, &tables));
+        state.view = Arc::new(state.view.with_routes(&awaited, revision, &spilled.tables));
         state.snapshot = Arc::new(state.snapshot.with_inner(state.view.share_state().2));
         Ok(())
     }

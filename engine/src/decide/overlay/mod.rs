@@ -6,6 +6,7 @@
 //! [`Overlay::commit`] makes them *pending*, and [`Overlay::discard`] drops them.
 
 mod awaited_batches;
+mod bulk_writer;
 mod changed_keys;
 mod checkpoint;
 mod cursor_snapshots;
@@ -330,7 +331,7 @@ impl Overlay {
         {
             before.find_index_key(key, &end)?.as_deref().map(id).transpose()
         } else if let Some(state) = &self.detached
-            && self.staged.len() >= BULK_DOCUMENTS_MIN
+            && (self.staged.len() >= BULK_DOCUMENTS_MIN || self.spill.load.is_some())
         {
             state.snapshot.find_index_key(key, &end)?.as_deref().map(id).transpose()
         } else {

@@ -9,6 +9,8 @@ use aerodb_sql::LockMode;
 use prost::Message;
 
 use super::disk_demand::estimate_disk_bytes;
+use super::quota::measure_growth;
+use super::spill::measure_body;
 use super::transfer::indexes_stamps;
 use super::truncation::ClearedBase;
 use super::{MessageQueue, Overlay};
@@ -44,6 +46,21 @@ pub(in crate::decide) struct BatchSummary {
     pub(in crate::decide) version_bytes: usize,
     /// Its [balance](super::disk_demand::weigh_change), which is negative for a deletion.
     pub(in crate::decide) balance_bytes: i64,
+}
+
+impl BatchSummary {
+    /// Counts a row of `collection` that changes from `base` to `now`, except for its balance.
+    pub(super) fn add_row(
+        &mut self,
+        collection: u32,
+        base: Option<&DocumentRecord>,
+        now: Option<&DocumentRecord>,
+    ) {
+        self.collection = collection;
+        self.replaced_count += usize::from(base.is_some());
+        self.version_bytes += measure_body(base) + measure_body(now);
+        self.growth_bytes += measure_growth(base, now);
+    }
 }
 
 struct OwnMark {

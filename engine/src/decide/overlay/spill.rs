@@ -15,6 +15,7 @@ use aerodb_sql::{SpoolDisk, SpoolTarget};
 use prost::Message;
 
 use super::awaited_batches::{AwaitedValues, SpilledKeys};
+use super::bulk_writer::BulkWriter;
 use super::checkpoint::RECORD_BYTES;
 use super::effects::describe_write;
 use super::own_marks::BatchSummary;
@@ -25,7 +26,6 @@ use crate::decide::base::error::DecideError;
 use crate::decide::hidden::{BATCH_BYTES, BATCH_ROWS_MAX, ENTRY_BYTES_MAX, MEASURED_BYTES_MIN};
 use crate::decide::overlay::disk_demand::weigh_change;
 use crate::decide::overlay::index_entries::{self, IndexFieldReader};
-use crate::decide::overlay::quota::measure_growth;
 use crate::decide::write::audit;
 use crate::decide::xmin::RunXmin;
 use crate::query::view::StateView;
@@ -58,6 +58,8 @@ pub(in crate::decide) struct SpillState {
     pub(in crate::decide) is_view_outdated: bool,
     /// Present while a statement runs ahead of its batches.
     pub(super) awaited_values: Option<AwaitedValues>,
+    /// Present while the innermost statement is a load.
+    pub(super) load: Option<Box<BulkWriter>>,
     /// No batch has a higher revision. `None` if there has never been one.
     pub(in crate::decide) last_revision: Option<u64>,
     /// The number of rows that have left memory.
@@ -193,20 +195,26 @@ impl Overlay {
         Ok(())
     }
 
-    /// The protected position, if enough has been written after it. `nested_start` is the highest
-    /// start of an enclosing statement or exception block.
-    pub(in crate::decide) fn find_due_spill(&self, nested_start: usize) -> Option<usize> {
+    /// The protected position. `nested_start` is the highest start of an enclosing statement or
+    /// exception block.
+    pub(in crate::decide) fn find_protected(&self, nested_start: usize) -> usize {
         let cursors = self.spill.cursors.borrow();
         let cursors = cursors.iter().filter_map(|cursor| Some(*cursor.upgrade()?));
         // A savepoint from before DDL has a copy of its log.
-        let protected = cursors
+        cursors
             .chain([self.spill.savepoint])
             .filter(|position| position.generation == self.log.generation)
             .map(|position| position.writes)
             .fold(self.statement_start().max(nested_start), usize::max)
-            .min(self.log.writes.len());
-        let written = self.log.measure(self.log.writes.len()) - self.log.measure(protected);
-        (written >= self.choose_spill_bytes()).then_some(protected)
+            .min(self.log.writes.len())
+    }
+
+    /// The protected position, if enough has been written after it.
+    pub(in crate::decide) fn find_due_spill(&self, nested_start: usize) -> Option<usize> {
+        let protected = self.find_protected(nested_start);
+        let staged = self.log.measure(self.log.writes.len()) - self.log.measure(protected);
+        let loaded = self.spill.load.as_ref().map_or(0, |load| load.measure_memory());
+        (staged + loaded >= self.choose_spill_bytes()).then_some(protected)
     }
 
     /// Queues the rows of marked tables that were first written after the position `protected`. No
@@ -254,7 +262,7 @@ impl Overlay {
                     {
                         spilled.add_values(self.catalog(), key.0, effect.as_ref());
                         self.add_to_batch(batches.entry(key.0).or_default(), &key, &staged, effect);
-                        spilled.add_row(key);
+                        spilled.add_row(key.0, &key.1);
                         continue;
                     }
                     self.staged.insert_full(key, staged).0
@@ -321,12 +329,8 @@ impl Overlay {
         // Apply also copies the old version to history.
         batch.bytes += effect.encoded_len().max(measure_body(staged.base.as_ref()));
         batch.effects.push(effect);
-        batch.summary.collection = *collection;
-        batch.summary.replaced_count += usize::from(staged.base.is_some());
-        batch.summary.version_bytes +=
-            measure_body(staged.base.as_ref()) + measure_body(staged.now.as_ref());
+        batch.summary.add_row(*collection, staged.base.as_ref(), staged.now.as_ref());
         batch.summary.has_key_changes |= staged.is_moved;
-        batch.summary.growth_bytes += measure_growth(staged.base.as_ref(), staged.now.as_ref());
         if !self.is_system_id(*collection) {
             batch.summary.balance_bytes += weigh_change(staged.base.as_ref(), staged.now.as_ref());
         }

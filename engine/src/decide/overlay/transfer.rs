@@ -137,6 +137,9 @@ impl Overlay {
             let is_dropped = *collection < self.next_collection_id
                 && self.catalog().by_id(*collection).is_none();
             let latest = self.read_decided(*collection, id)?.map(|latest| latest.revision);
+            if crate::planted!("write-after-truncate") && latest.is_none() {
+                continue;
+            }
             if is_dropped || latest != staged.base.as_ref().map(|base| base.revision) {
                 return Ok(false);
             }

@@ -225,6 +225,7 @@ impl Overlay {
 
     /// Undoes what the command has staged since `savepoint`. Later savepoints become invalid.
     pub(in crate::decide) fn roll_back_to(&mut self, savepoint: OverlaySavepoint) {
+        self.discard_load();
         self.roll_back_batches(savepoint.hidden_batches);
         self.messages.roll_back_to(savepoint.messages);
         if savepoint.position.writes < self.log.writes.len() {

@@ -15,6 +15,7 @@ use aerodb_sql::{CascadeAction, RowVisibility, SqlError, SqlMeter, SqlResult, Tr
 
 use super::keys::constraints::ConstraintQueue;
 use super::keys::deferred::ConstraintModes;
+use super::loads::LoadStage;
 use super::native::{RequestedRow, ServiceRow};
 use super::source::AppliedState;
 use super::staging::ProposedRow;
@@ -72,6 +73,7 @@ pub(super) struct RunningStatement {
     /// Set while a row is written that its service stores.
     pub(super) service_row: Option<Box<ServiceRow>>,
     pub(super) constraints: ConstraintQueue,
+    pub(super) load: LoadStage,
     /// The rows of `auth.identities` and `auth.mfa_factors` that belonged to deleted users, and
     /// whose delete triggers have yet to fire.
     pub(super) orphans: Vec<CascadeAction>,

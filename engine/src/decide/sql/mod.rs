@@ -15,6 +15,7 @@ mod assumed_callers;
 mod auth_role;
 mod host;
 mod keys;
+mod loads;
 mod locking;
 pub(super) mod native;
 mod nul_characters;

@@ -288,7 +288,7 @@ impl OverlayHost<'_, '_> {
     }
 
     /// Whether the policies depend on the new row. Fails if they allow none.
-    fn has_conditions(
+    pub(super) fn has_conditions(
         &self,
         table: &MappedTable,
         operation: RowOperation,

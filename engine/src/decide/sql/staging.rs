@@ -52,6 +52,13 @@ pub(super) struct ProposedRow {
     pub(super) is_unchanged: bool,
 }
 
+impl ProposedRow {
+    /// The version that it replaces under the same ID.
+    fn find_replaced(&self) -> Option<&DocumentRecord> {
+        self.old.as_ref().filter(|old| old.id == self.id).map(|old| &old.record)
+    }
+}
+
 /// Fails if the changes that cannot leave memory exceed what all transactions may keep.
 pub(super) fn check_unspilled_memory(bytes: usize) -> Result<(), SqlError> {
     if bytes <= TRANSACTIONS_BYTES_MAX {
@@ -294,6 +301,8 @@ impl OverlayHost<'_, '_> {
             }
             if table.is_in_partition_tree() {
                 self.stage_in_partition(table, row, values, meter)?;
+            } else if self.writer.overlay.find_loaded_table() == Some(target.id) {
+                self.load_row(table, &target, row, values, meter)?;
             } else {
                 self.claim_primary_key(table, &target, &row, values, meter)?;
                 self.stage_proposed(&target, row)?;
@@ -374,11 +383,34 @@ impl OverlayHost<'_, '_> {
         Ok(())
     }
 
-    /// Validates the ID and the schema of `row`, stages it, and records it for the key checks.
+    /// Validates `row`, stages it, and records it for the key checks.
     pub(super) fn stage_proposed(
         &mut self,
         target: &TargetCollection,
         row: ProposedRow,
+    ) -> Result<(), HostError> {
+        self.validate_proposed(target, &row)?;
+        if !row.is_unchanged {
+            self.stage_validated(target.id, row);
+        }
+        Ok(())
+    }
+
+    /// Stages a row that [`Self::validate_proposed`] has accepted.
+    pub(super) fn stage_validated(&mut self, collection: u32, row: ProposedRow) {
+        let replaced = row.find_replaced().cloned();
+        let ProposedRow { id, record, old, .. } = row;
+        let overlay = &mut *self.writer.overlay;
+        overlay.stage_document(collection, &id, replaced, Some(record.clone()));
+        let new = DocumentVersion { id, record };
+        self.statement.constraints.add(overlay.catalog(), collection, old, Some(new));
+    }
+
+    /// Validates the ID, the schema and the size of `row`.
+    pub(super) fn validate_proposed(
+        &mut self,
+        target: &TargetCollection,
+        row: &ProposedRow,
     ) -> Result<(), HostError> {
         let origin = if row.old.is_some() {
             IdOrigin::KeyUpdate
@@ -393,7 +425,7 @@ impl OverlayHost<'_, '_> {
         // Whether the ID counts as chosen by the caller, whose choice of integer IDs is restricted.
         let mut has_callers_id = is_invoker;
         if let Some(request) = &mut self.statement.requested {
-            request.record_result(&row);
+            request.record_result(row);
             has_callers_id = !request.is_id_generated;
             // The request's own `target` records that its fields were validated against the schema.
             // Use it to skip a second validation if they are unchanged.
@@ -409,15 +441,15 @@ impl OverlayHost<'_, '_> {
         if row.is_unchanged {
             return Ok(());
         }
-        let ProposedRow { id, unvalidated_fields, record, old, .. } = row;
+        let ProposedRow { id, unvalidated_fields, record, .. } = row;
 
-        let replaced = old.as_ref().filter(|old| old.id == id).map(|it| it.record.clone());
+        let replaced = row.find_replaced();
         if self.writer.overlay.spill.is_allowed
             && target.integer_ids
             && origin == IdOrigin::SqlInsert
             && !has_callers_id
             && self.writer.overlay.decided_catalog().by_id(target.id).is_none()
-            && let Some(key @ 1..=NUMBER_MAX) = parse_integer_id(&id).map(i64::cast_unsigned)
+            && let Some(key @ 1..=NUMBER_MAX) = parse_integer_id(id).map(i64::cast_unsigned)
             && self.statement.highest_key.is_none_or(|(table, _)| table == target.id)
         {
             // The counter of an uncommitted table is a document, so write it once per statement.
@@ -426,31 +458,28 @@ impl OverlayHost<'_, '_> {
             // A default or a `SECURITY DEFINER` function may choose any integer ID, so check it
             // without the caller's policy guard.
             let guard = self.writer.guard.take();
-            let checked = self.writer.check_new_id(target, &id, origin);
+            let checked = self.writer.check_new_id(target, id, origin);
             self.writer.guard = guard;
             checked?;
         } else if replaced.is_none() {
-            self.writer.check_new_id(target, &id, origin)?;
+            self.writer.check_new_id(target, id, origin)?;
         }
 
         // A schema error can quote values, which a `SECURITY DEFINER` function must not reveal.
         let may_quote_row = is_invoker || self.writer.principal.is_some_and(|it| it.is_developer());
         let fields = unvalidated_fields.as_deref();
-        match self.writer.stage_version(target, &id, fields, record.clone(), replaced) {
+        match self.writer.check_version(target, id, fields, record, replaced) {
             Err(DecideError::Refused(refused))
                 if refused.code == "schema_violation" && !may_quote_row =>
             {
                 let detail = format!("a row does not match the schema of {:?}", target.name);
-                return Err(refusal(&refused.code, detail).into());
+                Err(refusal(&refused.code, detail).into())
             }
-            staged => staged?,
+            checked => Ok(checked?),
         }
-        let new = DocumentVersion { id, record };
-        self.statement.constraints.add(self.writer.overlay.catalog(), target.id, old, Some(new));
-        Ok(())
     }
 
-    /// Advances the ID counter for the rows whose check [`Self::stage_proposed`] has postponed.
+    /// Advances the ID counter for the rows whose check [`Self::validate_proposed`] has postponed.
     #[inline]
     pub(super) fn check_highest_key(&mut self) -> Result<(), DecideError> {
         let Some((table, key)) = self.statement.highest_key.take() else { return Ok(()) };

@@ -13,6 +13,7 @@ pub(super) mod hidden;
 mod hidden_commits;
 mod key_conversions;
 mod large_values;
+mod loads;
 mod locking;
 mod sorted_builds;
 mod truncation;

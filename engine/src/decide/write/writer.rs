@@ -407,6 +407,21 @@ impl OverlayWriter<'_> {
         now: DocumentRecord,
         existing: Option<DocumentRecord>,
     ) -> Result<(), DecideError> {
+        self.check_version(target, id, unvalidated_fields, &now, existing.as_ref())?;
+        self.overlay.stage_document(target.id, id, existing, Some(now));
+        Ok(())
+    }
+
+    /// The checks of [`Self::stage_version`].
+    #[inline]
+    pub(in crate::decide) fn check_version(
+        &self,
+        target: &TargetCollection,
+        id: &str,
+        unvalidated_fields: Option<&[u8]>,
+        now: &DocumentRecord,
+        existing: Option<&DocumentRecord>,
+    ) -> Result<(), DecideError> {
         if self.principal.is_none() {
             // A node's own command, such as a batch of a restore, cannot be split by a caller: the
             // budget applies to each of its documents.
@@ -422,12 +437,10 @@ impl OverlayWriter<'_> {
         }
         // The length is cheaper to find, and is never below a size that is limited.
         if now.body.len() > self.limits.document_bytes_max {
-            let checked = self.check_size(&now, existing.as_ref());
+            let checked = self.check_size(now, existing);
             checked.map_err(|refused| Refusal { document_id: id.to_owned(), ..refused })?;
         }
-        self.meter_partial_indexes(target, &now)?;
-        self.overlay.stage_document(target.id, id, existing, Some(now));
-        Ok(())
+        self.meter_partial_indexes(target, now)
     }
 
     /// Charges the work budget for partial indexes whose filters have regular expressions, by

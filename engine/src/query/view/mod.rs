@@ -321,6 +321,9 @@ impl StateView {
     ) -> Result<Option<StoredDocument<Body>>, QueryError> {
         if revision.is_none() && collection.is_partitioned() {
             let mut partitions = self.list_partitions(collection).into_iter();
+            if crate::planted!("lookup-misses-partition") {
+                partitions.next();
+            }
             return partitions.find_map(|it| self.get_as(it, id, None).transpose()).transpose();
         }
         let requested = revision.unwrap_or_else(|| self.settled_revision(collection));

@@ -12,6 +12,7 @@ pub(crate) mod packed_row;
 pub(crate) mod record;
 pub(crate) mod returned_body;
 pub(crate) mod row_cell;
+pub(crate) mod row_run;
 pub(crate) mod stored_event;
 
 use aerodb_proto::{CollectionCounts, IndexCounts};

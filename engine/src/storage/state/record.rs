@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use aerodb_proto::{IndexChange, LoggedValue, PutDoc, RewriteDoc};
+use aerodb_proto::{IndexChange, LoggedValue, PutDoc, RewriteDoc, RowRun};
 use bytes::{Buf, Bytes};
 
 use crate::storage::kv::{Error, KvSnapshot};
@@ -330,6 +330,13 @@ impl<'a> RecordView<'a> {
         Self { revision, created_ms: put.created_ms, reserved_xmin: put.reserved_xmin, content }
     }
 
+    /// The version of a `row` that `run` inserts at `revision`.
+    #[inline]
+    pub(crate) fn from_run(run: &RowRun, row: &'a [u8], revision: u64) -> Self {
+        let content = StoredContent::Packed { updated_ms: run.created_ms, row };
+        Self { revision, created_ms: run.created_ms, reserved_xmin: run.reserved_xmin, content }
+    }
+
     /// This version with the body of `rewrite`.
     pub(crate) fn rewrite(self, rewrite: &'a RewriteDoc) -> Self {
         let content =
@@ -400,6 +407,14 @@ impl<'a> RecordView<'a> {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.write(&mut bytes);
+        bytes
+    }
+
+    /// Appends the stored form to `bytes`.
+    #[inline]
+    pub(crate) fn write(&self, bytes: &mut Vec<u8>) {
         let has_xmin = self.reserved_xmin != 0;
         let (version, content_bytes) = match self.content {
             StoredContent::Json(json) if has_xmin => (VERSION_WITH_XMIN, json.len()),
@@ -411,7 +426,7 @@ impl<'a> RecordView<'a> {
         };
         let header_bytes =
             if has_xmin { DocumentRecord::HEADER_WITH_XMIN } else { DocumentRecord::HEADER };
-        let mut bytes = Vec::with_capacity(header_bytes + content_bytes);
+        bytes.reserve_exact(header_bytes + content_bytes);
         bytes.push(version);
         bytes.extend_from_slice(&self.revision.to_le_bytes());
         bytes.extend_from_slice(&self.created_ms.to_le_bytes());
@@ -425,7 +440,6 @@ impl<'a> RecordView<'a> {
                 bytes.extend_from_slice(row);
             }
         }
-        bytes
     }
 }
 

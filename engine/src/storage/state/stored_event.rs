@@ -1,16 +1,19 @@
-//! The values of the `change` column family: the change of one row, or a `TRUNCATE`.
+//! The values of the `change` column family: the change of one row, a `TRUNCATE`, or the inserts of
+//! a [run of rows](super::row_run).
+
+use bytes::Bytes;
 
 use super::record::ChangeRecord;
 use crate::storage::kv::Error;
 
-/// The format version of a truncation. Those of [`ChangeRecord`] are lower.
+/// The format versions of the events of many rows. Those of [`ChangeRecord`] are lower.
 const VERSION_TRUNCATION: u8 = 5;
+const VERSION_INSERTS: u8 = 6;
 
 /// No event adds fewer bytes to the history of its collection.
 pub(crate) const EVENT_BYTES_MIN: u64 = 32;
 
-/// The single event of a `TRUNCATE`. It stands for the deletion of each row of the generation that
-/// its revision has retired.
+/// The part of a collection's history that an event of many rows covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RowSpan {
     /// The size that it adds to history. It includes [`EVENT_BYTES_MIN`] for each row.
@@ -20,16 +23,30 @@ pub(crate) struct RowSpan {
 }
 
 impl RowSpan {
-    pub(crate) fn encode(self) -> Vec<u8> {
-        [&[VERSION_TRUNCATION][..], &self.bytes.to_le_bytes(), &self.written.to_le_bytes()].concat()
+    /// Encodes a [`StoredEvent::Truncation`].
+    pub(crate) fn encode_truncation(self) -> Vec<u8> {
+        self.encode(VERSION_TRUNCATION, &[])
     }
 
-    fn decode(fields: &[u8]) -> Option<Self> {
-        let ([bytes, written], []) = fields.as_chunks() else { return None };
-        Some(Self { bytes: u64::from_le_bytes(*bytes), written: u64::from_le_bytes(*written) })
+    /// Encodes a [`StoredEvent::Inserts`].
+    pub(crate) fn encode_inserts(self, ids: &[u8]) -> Vec<u8> {
+        self.encode(VERSION_INSERTS, ids)
     }
 
-    /// The [`ChangeRecord::written`] of the deletion of the row at `position`.
+    fn encode(self, version: u8, rest: &[u8]) -> Vec<u8> {
+        [&[version][..], &self.bytes.to_le_bytes(), &self.written.to_le_bytes(), rest].concat()
+    }
+
+    /// Returns the span at the start of `fields`, and the bytes after it.
+    fn decode(fields: &[u8]) -> Option<(Self, &[u8])> {
+        let (bytes, rest) = fields.split_first_chunk()?;
+        let (written, rest) = rest.split_first_chunk()?;
+        let span =
+            Self { bytes: u64::from_le_bytes(*bytes), written: u64::from_le_bytes(*written) };
+        (span.bytes <= span.written).then_some((span, rest))
+    }
+
+    /// The [`ChangeRecord::written`] of the row at `position`.
     pub(crate) fn compute_written(self, position: u64) -> u64 {
         self.written - self.bytes + (position + 1) * EVENT_BYTES_MIN
     }
@@ -44,24 +61,31 @@ impl RowSpan {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum StoredEvent {
     Row(ChangeRecord),
+    /// The deletion of each row of the generation that its revision has retired.
     Truncation(RowSpan),
+    /// The inserts of a run, with its block of IDs.
+    Inserts(RowSpan, Bytes),
 }
 
 impl StoredEvent {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Error> {
-        let [VERSION_TRUNCATION, fields @ ..] = bytes else {
+        let [version @ (VERSION_TRUNCATION | VERSION_INSERTS), fields @ ..] = bytes else {
             return ChangeRecord::decode(bytes).map(Self::Row);
         };
-        let record = RowSpan::decode(fields).filter(|it| it.bytes <= it.written);
-        let corrupt = || Error::corruption("reading the state", "a truncation's event is corrupt");
-        record.map(Self::Truncation).ok_or_else(corrupt)
+        match (*version, RowSpan::decode(fields)) {
+            (VERSION_TRUNCATION, Some((span, []))) => Ok(Self::Truncation(span)),
+            (VERSION_INSERTS, Some((span, ids))) => {
+                Ok(Self::Inserts(span, Bytes::copy_from_slice(ids)))
+            }
+            _ => Err(Error::corruption("reading the state", "an event of many rows is corrupt")),
+        }
     }
 
     /// The cumulative size of the collection's history, up to and including this event.
     pub(crate) fn written(&self) -> u64 {
         match self {
             Self::Row(change) => change.written,
-            Self::Truncation(truncation) => truncation.written,
+            Self::Truncation(span) | Self::Inserts(span, _) => span.written,
         }
     }
 
@@ -69,7 +93,7 @@ impl StoredEvent {
     pub(crate) fn first_written(&self) -> u64 {
         match self {
             Self::Row(change) => change.written,
-            Self::Truncation(truncation) => truncation.compute_written(0),
+            Self::Truncation(span) | Self::Inserts(span, _) => span.compute_written(0),
         }
     }
 
@@ -78,7 +102,7 @@ impl StoredEvent {
     pub(crate) fn written_before(&self) -> u64 {
         match self {
             Self::Row(change) => change.written.saturating_sub(change.bytes()),
-            Self::Truncation(truncation) => truncation.written - truncation.bytes,
+            Self::Truncation(span) | Self::Inserts(span, _) => span.written - span.bytes,
         }
     }
 }

@@ -61,6 +61,11 @@ impl IndexChangeSet {
     pub(in crate::decide) fn is_unique(&self) -> bool {
         !self.freed.is_empty() || !self.claimed.is_empty()
     }
+
+    /// The index keys of the unique values that the change claims, without the document's ID.
+    pub(in crate::decide) fn list_claimed(&self) -> impl Iterator<Item = &[u8]> {
+        self.claimed.iter().map(|(key, _)| key.as_slice())
+    }
 }
 
 /// Reads the indexed fields of successive documents.

@@ -346,6 +346,7 @@ impl WriteHost for OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> SqlResult<Option<StoredRow>> {
         let table = self.schema.mapped(table)?;
+        self.end_load().map_err(|failure| self.abort(failure))?;
         self.attempt(|host| host.find_duplicate(table, index, values, meter))
     }
 
@@ -410,6 +411,7 @@ impl WriteHost for OverlayHost<'_, '_> {
             row.accept(table, new);
             return Ok(());
         }
+        self.advance_load(table, old.is_none())?;
         self.attempt(|host| host.route_row(table, old, new, meter))?;
         if self.may_spill() {
             self.attempt(|host| host.release_written_rows(meter))?;
@@ -446,6 +448,8 @@ impl StatementHost for OverlayHost<'_, '_> {
     }
 
     fn end_statement(&mut self) {
+        // A statement that succeeds has ended its load before its checks.
+        self.writer.overlay.discard_load();
         self.finish_spill();
         self.writer.overlay.resume_statement(self.statement.outer_start);
         self.writer.overlay.replace_earlier_view(self.statement.outer_view.take());
@@ -472,6 +476,7 @@ impl StatementHost for OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> SqlResult<Option<CascadeAction>> {
         self.statement.proposed = None;
+        self.end_load().map_err(|failure| self.abort(failure))?;
         self.statement.constraints.is_cascading = true;
         if let Some(orphan) = self.statement.orphans.pop() {
             return Ok(Some(orphan));
@@ -564,6 +569,9 @@ impl TransactionHost for OverlayHost<'_, '_> {
     }
 
     fn expect_several_writers(&mut self) {
+        if let Err(failure) = self.end_load() {
+            self.fail(failure);
+        }
         self.statement.constraints.has_several_writers = true;
     }
 

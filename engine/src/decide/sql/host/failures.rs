@@ -109,7 +109,7 @@ impl OverlayHost<'_, '_> {
     }
 
     /// Ends the run with `failure`, and returns an error that SQL cannot catch.
-    pub(super) fn abort(&mut self, failure: DecideError) -> SqlError {
+    pub(in crate::decide::sql) fn abort(&mut self, failure: DecideError) -> SqlError {
         self.fail(failure);
         SqlError::new(sqlstate::SYSTEM_ERROR, "the host ended the call").with_kind(ErrorKind::Host)
     }

@@ -40,6 +40,7 @@ impl OverlayHost<'_, '_> {
         if self.writer.overlay.locks.has_fixed_snapshot() {
             return Ok(());
         }
+        self.end_load()?;
         self.read_own_batches()?;
         self.pin_statement_views();
         self.applied.take();

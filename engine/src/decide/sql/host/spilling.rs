@@ -4,6 +4,7 @@ use aerodb_sql::SqlMeter;
 
 use super::{HostError, OverlayHost};
 use crate::decide::base::error::DecideError;
+use crate::decide::sql::loads::LoadStage;
 
 impl OverlayHost<'_, '_> {
     /// Whether the transaction has outgrown memory, and rows can leave it now.
@@ -23,6 +24,29 @@ impl OverlayHost<'_, '_> {
             && !statement.constraints.is_native
     }
 
+    /// Whether a SQL statement is running, and can queue the rows that it writes.
+    pub(in crate::decide::sql) fn is_in_statement_that_spills(&self) -> bool {
+        !self.outer_statements.is_empty() && self.can_queue_batches()
+    }
+
+    /// Stages all further rows of the current statement, and lets reads find the earlier ones.
+    #[inline]
+    pub(in crate::decide::sql) fn end_load(&mut self) -> Result<(), DecideError> {
+        match std::mem::replace(&mut self.statement.load, LoadStage::Over) {
+            LoadStage::Running(_) => self.store_loaded_rows(),
+            _ => Ok(()),
+        }
+    }
+
+    #[cold]
+    fn store_loaded_rows(&mut self) -> Result<(), DecideError> {
+        let protected = self.writer.overlay.find_protected(self.find_nested_start());
+        let spilled = self.spill(protected);
+        self.writer.overlay.discard_load();
+        spilled?;
+        self.read_own_batches()
+    }
+
     /// Frees what the transaction no longer needs in memory after it has written a row.
     pub(super) fn release_written_rows(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
         if !self.writer.overlay.hidden.is_empty() {
@@ -36,6 +60,9 @@ impl OverlayHost<'_, '_> {
     /// Spills before a statement or an exception block begins, and protects the earlier rows.
     #[inline]
     pub(super) fn spill_before_nesting(&mut self) {
+        if let Err(failure) = self.end_load() {
+            self.fail(failure);
+        }
         if self.may_spill()
             && let Err(failure) = self.spill_if_due()
         {
@@ -54,13 +81,22 @@ impl OverlayHost<'_, '_> {
         }
     }
 
-    fn spill_if_due(&mut self) -> Result<(), DecideError> {
-        let overlay = &mut *self.writer.overlay;
+    /// The highest position in the undo log at which an enclosing statement or block has begun.
+    fn find_nested_start(&self) -> usize {
         let block_start = self.savepoints.last().map_or(0, |it| it.overlay.position.writes);
         // A statement that reads for a cursor can start before those that enclose it.
         let statements = self.outer_statements.iter().chain([&self.statement]);
-        let nested_start = statements.map(|it| it.outer_start).fold(block_start, usize::max);
-        let Some(protected) = overlay.find_due_spill(nested_start) else { return Ok(()) };
+        statements.map(|it| it.outer_start).fold(block_start, usize::max)
+    }
+
+    fn spill_if_due(&mut self) -> Result<(), DecideError> {
+        let due = self.writer.overlay.find_due_spill(self.find_nested_start());
+        due.map_or(Ok(()), |protected| self.spill(protected))
+    }
+
+    /// Queues the rows after the position `protected`, and those of a running load.
+    fn spill(&mut self, protected: usize) -> Result<(), DecideError> {
+        let overlay = &mut *self.writer.overlay;
         if !overlay.hidden.is_empty() {
             // A wait repeats the statement, which is cheaper the earlier it happens.
             overlay.locks.acquire_requested();
@@ -71,7 +107,9 @@ impl OverlayHost<'_, '_> {
             self.read_own_batches()?;
             self.pin_statement_views();
         }
-        let spilled = self.writer.overlay.spill_after(protected);
+        let staged = self.writer.overlay.spill_after(protected);
+        let mut spilled = self.writer.overlay.queue_loaded_rows()?;
+        spilled.append(staged);
         if self.outer_statements.is_empty() {
             return self.read_own_batches();
         }

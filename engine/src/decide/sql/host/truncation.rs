@@ -76,7 +76,7 @@ impl OverlayHost<'_, '_> {
         for table in tables {
             self.truncate(&table.table, meter)?;
         }
-        if referenced.is_empty() {
+        if referenced.is_empty() || crate::planted!("truncate-skips-references") {
             return Ok(());
         }
 

@@ -100,16 +100,20 @@ pub(in crate::decide::sql) struct ConstraintQueue {
     keys: BTreeMap<(u32, KeyDirection), Vec<Arc<ForeignKey>>>,
 }
 
+/// Whether the rows of `collection` can reference others.
+pub(in crate::decide::sql) fn has_foreign_keys(catalog: &Catalog, collection: u32) -> bool {
+    catalog.indexes(collection).iter().any(|it| it.reference().is_some())
+        || find_table(catalog, collection).is_some_and(|it| !it.foreign_keys().is_empty())
+}
+
 /// Whether `change` can concern a foreign key in this direction.
 fn may_affect_keys(catalog: &Catalog, change: &DocumentChange, direction: KeyDirection) -> bool {
-    let table = find_table(catalog, change.collection);
     match direction {
         KeyDirection::Outgoing => {
-            change.new.is_some()
-                && (catalog.indexes(change.collection).iter().any(|it| it.reference().is_some())
-                    || table.is_some_and(|it| !it.foreign_keys().is_empty()))
+            change.new.is_some() && has_foreign_keys(catalog, change.collection)
         }
         KeyDirection::Incoming => {
+            let table = find_table(catalog, change.collection);
             (change.vacates_id() && !catalog.referrers(change.collection).is_empty())
                 || (change.old.is_some() && table.is_some_and(|it| !it.referenced_by().is_empty()))
         }
@@ -321,6 +325,30 @@ impl OverlayHost<'_, '_> {
         self.list_key_tasks(change, meter, |queue, key, direction| {
             direction == KeyDirection::Incoming || !queue.found_keys.contains(change, key)
         })
+    }
+
+    /// Whether all rows exist that the new `row` of `collection` references. It locks them.
+    pub(in crate::decide::sql) fn has_referenced_rows(
+        &mut self,
+        collection: u32,
+        row: DocumentVersion,
+        meter: &mut SqlMeter,
+    ) -> Result<bool, HostError> {
+        let change = Arc::new(DocumentChange {
+            collection,
+            old: None,
+            new: Some(row),
+            origin: ChangeOrigin::Sql,
+            is_action: false,
+            suspends_keys: false,
+            position: self.statement.constraints.write_count,
+        });
+        for task in self.list_open_tasks(&change, meter)? {
+            if !self.try_complete_task(&task, meter)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// In a bulk statement, forgets the row that was just stored if all that it needs are

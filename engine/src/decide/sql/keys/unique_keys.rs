@@ -266,7 +266,7 @@ impl OverlayHost<'_, '_> {
     }
 
     /// Whether no row but the new one, `id`, has `values` in a unique index.
-    fn is_inserted_key_free(
+    pub(in crate::decide::sql) fn is_inserted_key_free(
         &self,
         (collection, index): (u32, &Arc<CompiledIndex>),
         values: &[u8],

@@ -185,6 +185,12 @@ impl<'h> OverlayHost<'h, '_> {
                 format!("foreign key \"{name}\" references the missing table {collection}");
             return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, message));
         };
+        let target = if crate::planted!("key-probes-wrong-partition") {
+            let partitions = self.writer.overlay.catalog().list_partitions(target.id());
+            partitions.first().and_then(|it| self.schema.table(it.id)).unwrap_or(target)
+        } else {
+            target
+        };
         let mut referencing =
             KeySide::of_columns(referrer, find_columns(referrer, &record.columns)?);
         if let Some(partition) = &record.partition {

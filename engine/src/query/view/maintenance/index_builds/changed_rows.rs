@@ -62,7 +62,7 @@ impl ChangedRows {
     }
 
     /// Adds the IDs of the new events to the filter. Returns false if some events have already
-    /// expired, if there are too many, or if the table was truncated.
+    /// expired, if there are too many, or if the table was truncated or loaded.
     fn add_events(&mut self, view: &StateView) -> Result<bool, Error> {
         if self.revision < state::watermark(&*view.snapshot, self.table)? {
             return Ok(false);

@@ -102,7 +102,7 @@ pub(crate) fn check_placement(view: &StateView) -> Result<(), CheckFailure> {
     compare(&read_rows(view, PARENT, None)?, &attached, "its partitions")
 }
 
-/// Checks that the size of `table`, which quotas limit, is that of its rows with their large values.
+/// Checks that the size of `table`, which quotas limit, includes the large values of its rows.
 fn check_size(view: &StateView, table: &str) -> Result<(), CheckFailure> {
     let collection = view.collection(table).ok_or(CheckFailure::Unavailable)?;
     let bodies = view.list(&collection, &ListQuery::of(2 * ROWS), &|| false)?.items;

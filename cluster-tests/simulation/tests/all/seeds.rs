@@ -240,7 +240,7 @@ fn a_subscriber_rebuilds_a_partitioned_table_and_nothing_leaks() {
         "tables_rebuilt",
         "tables_reloaded",
     ];
-    let is_reached = [1, 4].into_iter().any(|from| {
+    let is_reached = [1, 4, 7, 10, 13].into_iter().any(|from| {
         let summary = run(from, 3, &["--workload=partitions"]);
         assert!(summary.is_clean(), "{}\n{:#?}", summary.text(), summary.failed);
         missing.retain(|counter| summary.seen[*counter] == 0);

@@ -117,6 +117,13 @@ fn recheck_candidates(
     filter: &Filter,
 ) -> Result<BTreeSet<String>, DecideError> {
     let overlay = &*writer.overlay;
+    // Attaching or detaching a partition changes the table's rows, and has no events.
+    if overlay.catalog().is_partitioned(target.id)
+        && overlay.catalog().revision > bulk.read_revision
+    {
+        let detail = "definitions changed after the request was prepared: retry the request";
+        return Err(refusal("prepared_too_early", detail).into());
+    }
     // A search during a restore has seen the state before the restore.
     let read_revision = overlay.catalog().settled_revision(target.id, bulk.read_revision);
     let mut matcher = FilterMatcher::new(filter);

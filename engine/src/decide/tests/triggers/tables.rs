@@ -98,3 +98,37 @@ fn generated_primary_key_refuses_an_explicit_id() {
     define(&mut leader, &[], Vec::new(), vec![("c", table)]);
     assert_eq!(refuse(&mut leader, &insert("c", r#"{"id":"B","label":"a"}"#)), "428C9");
 }
+
+#[test]
+fn a_write_by_filter_searches_again_if_a_partition_was_attached() {
+    let mut leader = start();
+    let columns = vec![column("n", "integer", Plain, "")];
+    let partitioning = proto::SqlPartitioning {
+        method: "list".into(),
+        key: "n".into(),
+        key_parts: vec!["n".into()],
+        storage: proto::SqlPartitionStorage::Separate.into(),
+        ..Default::default()
+    };
+    let table = proto::SqlTableSchema { columns, ..Default::default() };
+    let parent = proto::SqlTableSchema { partitioning: Some(partitioning), ..table.clone() };
+    accept(&mut leader, &create("part"));
+    define(&mut leader, &[], Vec::new(), vec![("c", parent), ("part", table.clone())]);
+    accept(&mut leader, &put("part", "row", r#"{"n":1}"#));
+    let delete = leader.bulk("c", r#"{"n":1}"#, None);
+
+    let values = proto::sql_partition::ListBound { values: vec!["1".into()] };
+    let partition = Some(proto::SqlPartition {
+        name: Some(proto::SqlName { schema: "public".into(), name: "c".into() }),
+        bound: Some(proto::sql_partition::Bound::List(values)),
+        ..Default::default()
+    });
+    let link = proto::SqlPartitionLink { partition, collection: "c".into() };
+    let attached = proto::SqlTableSchema { partition_of: Some(link), ..table };
+    define(&mut leader, &[], Vec::new(), vec![("part", attached)]);
+    let shown = show(&leader.decide(&delete));
+    assert!(shown.starts_with("prepared_too_early"), "{shown}");
+    let delete = leader.bulk("c", r#"{"n":1}"#, None);
+    let shown = show(&leader.decide(&delete));
+    assert!(shown.contains("matched 1"), "{shown}");
+}

@@ -143,3 +143,31 @@ async fn a_script_that_reshapes_a_table_is_atomic() {
     }
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_of_type_writes_only_the_rows_whose_stored_form_changes() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "create table prices (id int primary key, amount numeric(6, 2) unique);
+         create index on prices (amount desc);
+         insert into prices values (1, 1.5), (2, 20.25), (3, null)",
+    )
+    .await;
+    let list_revisions = async || {
+        let page = api.get("/api/prices?order=id").await.json();
+        page["items"].as_array().unwrap().iter().map(|it| it["_revision"].clone()).collect()
+    };
+    let before: Vec<Value> = list_revisions().await;
+    api.run_sql(
+        "alter table prices alter amount type float8
+           using case id when 2 then amount * 2 else amount end",
+    )
+    .await;
+    let after: Vec<Value> = list_revisions().await;
+    assert_eq!([0, 1, 2].map(|at| before[at] == after[at]), [true, false, true]);
+    let rows = "select id, amount::text from prices where amount > 1 order by amount desc";
+    assert_eq!(api.run_sql(rows).await, json!([[2, "40.5"], [1, "1.5"]]));
+    let duplicate = api.fail_sql("insert into prices values (4, 1.5)", 409).await;
+    assert_eq!(duplicate["sqlstate"], "23505");
+    api.end().await;
+}

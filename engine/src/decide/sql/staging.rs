@@ -48,7 +48,7 @@ pub(super) struct ProposedRow {
     unvalidated_fields: Option<Bytes>,
     pub(super) record: DocumentRecord,
     pub(super) old: Option<DocumentVersion>,
-    /// A native patch changes nothing, so the stored version stays.
+    /// Whether a native patch or a change of type leaves the stored row as it is.
     pub(super) is_unchanged: bool,
 }
 
@@ -119,10 +119,15 @@ impl OverlayHost<'_, '_> {
         {
             replaced = None;
         }
+        // Many values have the same stored form in their former and their new type.
+        let is_unchanged = table.map_for_writes().is_some()
+            && unvalidated_fields.is_none()
+            && replaced.is_some_and(|old| old.packed_row() == body.packed_row())
+            && body.packed_row().is_some();
         let body = self.writer.overlay.separate_values(body, replaced);
         let record = DocumentRecord { revision, created_ms, reserved_xmin: 0, body };
         let mut row =
-            ProposedRow { values: None, id, unvalidated_fields, record, old, is_unchanged: false };
+            ProposedRow { values: None, id, unvalidated_fields, record, old, is_unchanged };
         match &self.statement.requested {
             Some(request) => request.authorize(self.writer, &mut row)?,
             None => self.authorize_document(table, operation, &row.id, row.record.body.view())?,

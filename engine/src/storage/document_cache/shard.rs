@@ -1,7 +1,7 @@
 //! A shard of the document cache: an open-addressing hash table that points into a [`SegmentLog`].
 //! Eviction is FIFO by segment, with a second chance for entries that were read.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
@@ -17,6 +17,9 @@ const BYTES_PER_SLOT: usize = 128;
 
 /// With fewer slots, the load limit of three quarters plus one would leave none free.
 const SLOTS_MIN: usize = 8;
+/// The table starts with this many slots, and grows by this factor when half of them are taken.
+const INITIAL_SLOTS: usize = 1 << 10;
+const SLOT_GROWTH_FACTOR: usize = 4;
 
 /// A slot holds a flag that its entry was read, a tag from the hash, and the entry's position.
 const REFERENCED: u64 = 1 << 63;
@@ -28,8 +31,11 @@ const FREE: u64 = 0;
 /// A part of the cache, selected by bits of the hash. Readers take no lock, and the worst that a
 /// concurrent write can cause is a miss.
 pub(super) struct CacheShard {
-    /// A hash table with linear probing. The length is a power of two.
+    /// The memory for a hash table with linear probing. The length is a power of two.
     slots: Box<[AtomicU64]>,
+    /// The size of that table, also a power of two. If a few entries were spread over all of
+    /// `slots`, each would need a page of memory, and a page fault to get it.
+    table_size: AtomicUsize,
     log: SegmentLog,
     writer: Mutex<ShardWriter>,
 }
@@ -49,7 +55,9 @@ impl CacheShard {
         let segments = (bytes_max / WORD_BYTES).checked_div(segment_words).unwrap_or(0);
         let (log, tail) = SegmentLog::new(segments, segment_words);
         let slots = zeroed((bytes_max / BYTES_PER_SLOT).next_power_of_two().max(SLOTS_MIN));
-        Self { slots, log, writer: Mutex::new(ShardWriter { tail, entries: 0, words: 0 }) }
+        let table_size = AtomicUsize::new(slots.len().min(INITIAL_SLOTS));
+        let writer = Mutex::new(ShardWriter { tail, entries: 0, words: 0 });
+        Self { slots, table_size, log, writer }
     }
 
     /// Prefetches the home slot of `hash`.
@@ -109,6 +117,10 @@ impl CacheShard {
             || key.len() > usize::from(u16::MAX);
         if is_too_large || self.log.is_exhausted(&writer.tail, POSITION_MASK) {
             return self.remove_locked(&mut writer, hash, key);
+        }
+        let table_size = self.table_size.load(Ordering::Relaxed);
+        if writer.entries >= table_size / 2 && table_size < self.slots.len() {
+            self.grow_table(table_size);
         }
         while writer.entries >= self.entries_max() {
             self.advance_segment(&mut writer);
@@ -173,13 +185,34 @@ impl CacheShard {
         self.log.header(position).map_or(0, |header| header.words())
     }
 
+    /// Enlarges the table from `former_size`. The caller must hold the writer's lock.
+    #[cold]
+    fn grow_table(&self, former_size: usize) {
+        let taken = self.slots[..former_size].iter().map(|slot| slot.swap(FREE, Ordering::Release));
+        let taken: Vec<u64> = taken.filter(|slot| *slot != FREE).collect();
+        let size = self.slots.len().min(former_size * SLOT_GROWTH_FACTOR);
+        // Writing first maps each page with one fault, where a read and a write would take two.
+        self.slots[former_size..size].iter().for_each(|slot| slot.store(FREE, Ordering::Relaxed));
+        self.table_size.store(size, Ordering::Relaxed);
+        for slot in taken {
+            let header = self.log.header(slot & POSITION_MASK);
+            self.put(header.expect("a slot points to an entry of the log").hash, slot);
+        }
+    }
+
+    /// The mask that turns a number into an index of the table.
+    fn index_mask(&self) -> usize {
+        self.table_size.load(Ordering::Relaxed) - 1
+    }
+
     fn home_slot(&self, hash: u64) -> usize {
-        hash as usize & (self.slots.len() - 1)
+        hash as usize & self.index_mask()
     }
 
     /// The probe sequence of `hash`.
     fn probe_slots(&self, hash: u64) -> impl Iterator<Item = usize> {
-        let (home, mask) = (self.home_slot(hash), self.slots.len() - 1);
+        let mask = self.index_mask();
+        let home = hash as usize & mask;
         (0..=mask).map(move |step| (home + step) & mask)
     }
 
@@ -206,7 +239,7 @@ impl CacheShard {
     fn free_slot(&self, writer: &mut ShardWriter, index: usize) {
         writer.entries -= 1;
         writer.words -= self.words_at(self.slots[index].load(Ordering::Relaxed) & POSITION_MASK);
-        let mask = self.slots.len() - 1;
+        let mask = self.index_mask();
         let (mut free, mut index) = (index, index);
         loop {
             index = (index + 1) & mask;

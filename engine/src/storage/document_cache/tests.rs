@@ -130,6 +130,21 @@ fn cache_has_slots_for_many_small_documents() {
     }
 }
 
+#[test]
+fn cache_keeps_its_documents_while_its_table_grows() {
+    let cache = DocumentCache::new(64 << 20);
+    for number in 0..100_000_usize {
+        update(&cache, [(number, Some(number.to_le_bytes().to_vec()))], 1);
+        if number % 3 == 0 {
+            update(&cache, [(number / 3, None)], 1);
+        }
+    }
+    for number in 0..100_000_usize {
+        let expected = (number > 33_333).then(|| number.to_le_bytes().to_vec());
+        assert_eq!(cache.get(&key(number)).map(Vec::from), expected, "{number}");
+    }
+}
+
 /// Reads documents while they are being evicted. Every word of a document encodes its key and
 /// revision.
 #[test]

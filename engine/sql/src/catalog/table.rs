@@ -317,7 +317,8 @@ impl SqlTable {
         }
     }
 
-    pub(crate) fn width(&self) -> usize {
+    /// The number of values in a row.
+    pub fn width(&self) -> usize {
         self.field_types.len()
     }
 }

@@ -12,7 +12,7 @@ use aerodb_proto::SqlKeyAction;
 use aerodb_sql::base::sqlstate;
 use aerodb_sql::{
     CascadeAction, ItemDecoder, ItemEncoder, RowOperation, SpooledItem, SpooledList, SqlError,
-    SqlMeter, SqlResult, SqlType, SqlValue, TableField,
+    SqlMeter, SqlResult, SqlType, SqlValue, StoredRow, TableField,
 };
 
 use super::sides::{KeySide, KeyValue};
@@ -361,16 +361,15 @@ impl<'h> OverlayHost<'h, '_> {
         let Some(version) = self.read_matching(side, &task.value, id, meter)? else {
             return Ok(None);
         };
+        let catalog = self.writer.overlay.catalog();
+        let stored = catalog.by_id(collection);
+        // If deleting the row runs no SQL, such as a trigger, nothing reads its values.
+        let is_plain_deletion = task.deletes_rows()
+            && !stored.is_some_and(|it| catalog.has_sql_behavior(it, RowOperation::Delete));
         // The cascades of a document API (native) request count against its row limit.
         if self.statement.constraints.is_native {
             self.admit_action_row(collection, id, meter)?;
-            let catalog = self.writer.overlay.catalog();
-            let stored = catalog.by_id(collection);
-            let runs_sql =
-                stored.is_some_and(|it| catalog.has_sql_behavior(it, RowOperation::Delete));
-            // If deleting the row runs no SQL, such as a trigger, delete it here without decoding
-            // it.
-            if task.deletes_rows() && !runs_sql {
+            if is_plain_deletion {
                 self.statement.constraints.write_count += 1;
                 self.stage_deletion(collection, version);
                 return self.check_staged_size().map(|()| None);
@@ -378,8 +377,11 @@ impl<'h> OverlayHost<'h, '_> {
         }
         let table = self.find_referrer(collection)?;
         meter.count_read(version.record.body.len())?;
-        let row = meter
-            .convert(0, |charge| table.read_body_within(version.record.body.view(), charge))?;
+        let row = if is_plain_deletion && table.kind == TableKind::Collection {
+            StoredRow { key: id.into(), values: vec![SqlValue::Null; table.table.width()] }
+        } else {
+            meter.convert(0, |charge| table.read_body_within(version.record.body.view(), charge))?
+        };
         let assignments = task.list_assignments(table, Some(&version), meter)?;
         Ok(Some(CascadeAction { table: table.table.clone(), row: Some(row), assignments }))
     }

@@ -4,6 +4,8 @@
 //! Integers are zero-padded, so that their IDs sort numerically. Most have 16 digits. Larger ones
 //! have a prefix and 19 digits. Negative ones have another prefix and their offset from `i64::MIN`.
 
+use std::fmt::{Display, Write};
+
 use percent_encoding::percent_encode_byte;
 use sha2::{Digest, Sha256};
 
@@ -22,6 +24,8 @@ const NEGATIVE_PREFIX: &str = "-:";
 const LARGE_PREFIX: &str = ":";
 /// The length to which a key's SHA-256 digest is truncated.
 const DIGEST_BYTES: usize = 16;
+/// The capacity that is reserved for the ID of a composite key.
+const TYPICAL_KEY_BYTES: usize = 32;
 
 /// The ID of an integer key. IDs sort as their integers do.
 pub fn format_integer_id(number: i64) -> String {
@@ -54,24 +58,33 @@ pub fn parse_integer_id(id: &str) -> Option<i64> {
 
 /// The ID of a composite key: its escaped values joined by `:`, or their digest if that is too
 /// long.
-pub fn join_key(parts: &[impl AsRef<str>]) -> String {
-    let mut id = String::new();
-    for (position, part) in parts.iter().enumerate() {
+pub fn join_key(parts: impl Iterator<Item = impl Display> + Clone) -> String {
+    let is_escaped = |(at, character): (usize, char)| {
+        matches!(character, ':' | '%') || character.is_control() || at == 0 && character == '_'
+    };
+    let mut id = String::with_capacity(TYPICAL_KEY_BYTES);
+    for (position, part) in parts.clone().enumerate() {
         if position > 0 {
             id.push(':');
         }
-        for (at, character) in part.as_ref().char_indices() {
-            if matches!(character, ':' | '%')
-                || character.is_control()
-                || at == 0 && character == '_'
-            {
+        let start = id.len();
+        write!(id, "{part}").expect("writing to a string cannot fail");
+        if !id[start..].char_indices().any(is_escaped) {
+            continue;
+        }
+        for (at, character) in id.split_off(start).char_indices() {
+            if is_escaped((at, character)) {
                 id.extend(character.encode_utf8(&mut [0; 4]).bytes().map(percent_encode_byte));
             } else {
                 id.push(character);
             }
         }
     }
-    if id.len() <= ID_BYTES_MAX { id } else { digest_key(parts.iter().map(|it| Some(it.as_ref()))) }
+    if id.len() <= ID_BYTES_MAX {
+        return id;
+    }
+    let parts: Vec<String> = parts.map(|part| part.to_string()).collect();
+    digest_key(parts.iter().map(|part| Some(part.as_str())))
 }
 
 /// The shortest spelling of a decimal number: `1.5` for `1.50`, and `2` for `2.0`.
@@ -113,10 +126,10 @@ mod tests {
             (["\0\n\u{1f}", "\u{7f}\u{80}\u{9f}"], "%00%0A%1F:%7F%C2%80%C2%9F"),
             (["ä\u{a0}😀", " /+?#&=~\""], "ä\u{a0}😀: /+?#&=~\""),
         ] {
-            assert_eq!(join_key(&parts), id);
+            assert_eq!(join_key(parts.iter()), id);
         }
         assert_eq!(
-            join_key(&["a".repeat(128), "b".to_owned()]),
+            join_key(["a".repeat(128), "b".to_owned()].iter()),
             "4e1a967bccc8a191c0a3d4741817e392"
         );
         assert_eq!(digest_key([Some(""), None].into_iter()), "787979ee6a78d79a5c6cf1f3ede7cb1d");

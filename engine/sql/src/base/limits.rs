@@ -84,6 +84,8 @@ pub(crate) const NEAREST_ROWS_MAX: usize = 1_000;
 pub(crate) const PAGE_ROWS_MAX: usize = 256;
 /// The rows that a streaming statement queues before it writes them.
 pub(crate) const SLICE_ROWS_MAX: usize = 1_024;
+/// The same for an insert, whose rows then stay in the CPU's cache until they are written.
+pub(crate) const INSERT_SLICE_ROWS_MAX: usize = 128;
 /// The maximum total size of the rows that a streaming statement queues.
 pub(crate) const SLICE_BYTES_MAX: usize = 1 << 20;
 /// Stands for no limit. No call reaches it, yet hosts can add to it or convert it to their own

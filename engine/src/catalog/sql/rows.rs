@@ -232,7 +232,7 @@ impl MappedTable {
                     return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
                 }
             },
-            ref key => join_key(&key.iter().map(|at| values[*at].to_string()).collect::<Vec<_>>()),
+            ref key => join_key(key.iter().map(|at| &values[*at])),
         };
         let is_typed = self.kind == TableKind::Collection && !self.table.definition.is_schemaless;
         if is_typed && id.len() > ROW_KEY_BYTES_MAX {

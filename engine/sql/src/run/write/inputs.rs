@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::row_set::RowSet;
 use super::{FieldValues, PendingWrite, WriteCause, count_field_bytes};
-use crate::base::limits::{SLICE_BYTES_MAX, SLICE_ROWS_MAX};
+use crate::base::limits::{INSERT_SLICE_ROWS_MAX, SLICE_BYTES_MAX, SLICE_ROWS_MAX};
 use crate::base::{SqlResult, sqlstate};
 use crate::catalog::SqlTable;
 use crate::plan::host::StoredRow;
@@ -137,9 +137,11 @@ impl WriteQueue<'_> {
         }
     }
 
-    fn is_slice_full(&self) -> bool {
+    fn is_slice_full(&self, operation: RowOperation) -> bool {
+        let rows_max =
+            if operation == RowOperation::Insert { INSERT_SLICE_ROWS_MAX } else { SLICE_ROWS_MAX };
         self.slice_bytes
-            .is_some_and(|bytes| bytes >= SLICE_BYTES_MAX || self.pending.len() >= SLICE_ROWS_MAX)
+            .is_some_and(|bytes| bytes >= SLICE_BYTES_MAX || self.pending.len() >= rows_max)
     }
 }
 
@@ -270,7 +272,7 @@ impl<'a> SqlSession<'a> {
             }
             queue.pending.push(write);
             self.recount_computed_bytes(frame, queue.outer_bytes, queue.outer_bytes);
-            if plan.is_interleaved || queue.is_slice_full() {
+            if plan.is_interleaved || queue.is_slice_full(plan.operation) {
                 // Writing overwrites slots that the input still needs.
                 self.meter.spend(frame.slots.len() / COPIED_SLOTS_PER_UNIT)?;
                 let slots = frame.slots.clone();

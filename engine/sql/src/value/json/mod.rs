@@ -294,16 +294,21 @@ impl<'a> JsonReader<'a> {
         Err(invalid_json())
     }
 
+    #[inline]
     pub(super) fn skip_space(&mut self) -> &str {
-        self.rest = self.rest.trim_start_matches([' ', '\t', '\n', '\r']);
+        while let [b' ' | b'\t' | b'\n' | b'\r', ..] = self.rest.as_bytes() {
+            self.rest = &self.rest[1..];
+        }
         self.rest
     }
 
+    #[inline]
     pub(super) fn eat(&mut self, prefix: &str) -> bool {
         self.skip_space();
         self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
     }
 
+    #[inline]
     pub(super) fn expect(&mut self, prefix: &str) -> SqlResult<()> {
         if self.eat(prefix) { Ok(()) } else { Err(invalid_json()) }
     }

@@ -11,9 +11,7 @@ pub(super) fn document_id(key: RowKey, values: &[Option<&str>]) -> String {
         }
         // Null must not become the empty key, and no node accepts this ID.
         (RowKey::Integer | RowKey::Text, [value]) => value.unwrap_or("\0").to_owned(),
-        (RowKey::Several, _) => {
-            join_key(&values.iter().map(|it| it.unwrap_or_default()).collect::<Vec<_>>())
-        }
+        (RowKey::Several, _) => join_key(values.iter().map(|it| it.unwrap_or_default())),
         _ => digest_key(values.iter().copied()),
     }
 }

@@ -1,10 +1,13 @@
 //! One life of one node: the real replication and engine, on what the simulation hands in.
 
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use aerodb_engine::Limits;
 use aerodb_raft::{Fence, Handle, Options, Services, StartupStatus};
+use futures::FutureExt;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -66,7 +69,14 @@ pub(crate) async fn run_node(world: Arc<SimWorld>, place: Arc<SimHost>) -> turmo
 /// request has arrived, so a node that is isolated for the whole request must not return one.
 async fn serve(world: Arc<SimWorld>, place: Arc<SimHost>, handle: Handle, request: SimCall) {
     let isolated_since = *place.isolated_since.lock();
-    let reply = call::answer(&world, &handle, request.ask).await;
+    let responding = AssertUnwindSafe(call::answer(&world, &handle, request.ask)).catch_unwind();
+    let reply = match responding.await {
+        Ok(reply) => reply,
+        // A large value that cannot be read panics, which the server contains in its request. The
+        // store must have fenced the node by then.
+        Err(panic) if is_failed_load(&*panic) && handle.fence().reason().is_some() => return,
+        Err(panic) => resume_unwind(panic),
+    };
     if let SimReply::Outcome(outcome) = &reply
         && isolated_since.is_some()
         && isolated_since == *place.isolated_since.lock()
@@ -76,6 +86,10 @@ async fn serve(world: Arc<SimWorld>, place: Arc<SimHost>, handle: Handle, reques
     }
     // The caller may have given up.
     drop(request.reply.send(reply));
+}
+
+fn is_failed_load(panic: &(dyn Any + Send)) -> bool {
+    panic.downcast_ref::<String>().is_some_and(|it| it.starts_with("cannot load a large value"))
 }
 
 async fn end(place: &SimHost, reason: &str) -> turmoil::Result {

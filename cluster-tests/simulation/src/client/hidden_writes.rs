@@ -87,6 +87,10 @@ fn build_statement(change: &CounterChange) -> SimStatement {
     })
 }
 
+fn insert_token(token: &str) -> SimStatement {
+    SimStatement::Sql(format!("insert into {TOKENS} values ('{token}', 0)"))
+}
+
 fn build_put(table: &str, id: &str, value: i64) -> SimTransactionStep {
     SimTransactionStep {
         collection: table.to_owned(),
@@ -110,7 +114,11 @@ impl SimClient {
         };
         let writes = async {
             while !writer.is_over() {
-                writer.increment_after_read().await;
+                if writer.rng.random_bool(0.7) {
+                    writer.increment_after_read().await;
+                } else {
+                    writer.increment_from_old_snapshot().await;
+                }
                 let pause = writer.rng.random_range(0..400);
                 sleep(Duration::from_millis(pause)).await;
             }
@@ -210,7 +218,7 @@ impl SimClient {
             statements.extend(last.iter().map(build_statement));
             changes.extend(last);
         }
-        statements.push(SimStatement::Sql(format!("insert into {TOKENS} values ('{token}', 0)")));
+        statements.push(insert_token(&token));
         let transaction = SimTransaction {
             caller: wrap_operation(Op::RunSql(proto::RunSql::default()), None).caller,
             isolation,
@@ -269,6 +277,28 @@ impl SimClient {
         }
         let changes = vec![CounterChange { table, ids: vec![id], action: CounterAction::Add(1) }];
         self.record_table_write(ObservedTableWrite { token, changes, end });
+    }
+
+    /// Increments a row in a transaction that takes its snapshot long before. A `TRUNCATE` can
+    /// commit in between without locking that row.
+    async fn increment_from_old_snapshot(&mut self) {
+        let token = self.allocate_token();
+        let table = self.draw_table();
+        let ids = vec![format!("r{}", self.rng.random_range(0..ROWS))];
+        let change = CounterChange { table, ids, action: CounterAction::Add(1) };
+        let transaction = SimTransaction {
+            caller: wrap_operation(Op::RunSql(proto::RunSql::default()), None).caller,
+            isolation: IsolationLevel::RepeatableRead,
+            statements: vec![insert_token(&token), build_statement(&change)],
+            pause: Duration::from_millis(self.rng.random_range(100..400)),
+            control: StatementControl {
+                statement_timeout: Some(Duration::from_secs(3)),
+                ..StatementControl::default()
+            },
+            end: SimTransactionEnd::Commit,
+        };
+        let end = self.send_transaction(transaction).await;
+        self.record_table_write(ObservedTableWrite { token, changes: vec![change], end });
     }
 
     fn record_table_write(&self, write: ObservedTableWrite) {

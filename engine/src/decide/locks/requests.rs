@@ -279,7 +279,10 @@ impl CommandLocks {
             } else if purpose != LockPurpose::Explicit
                 && !request.is_advisory()
                 && !(crate::planted!("write-after-truncate")
-                    && matches!(request.target, super::LockTarget::Table(_)))
+                    && matches!(
+                        request.target,
+                        super::LockTarget::Table(_) | super::LockTarget::AllRows(_)
+                    ))
             {
                 self.conflict = Some(LockConflict::ConcurrentUpdate);
             }

@@ -15,6 +15,7 @@ mod verify;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use aerodb_proto::{BackupNote, Batch, BatchPart, LogId, StateMeta, StoredMembership};
 use arc_swap::ArcSwap;
@@ -36,7 +37,7 @@ use crate::storage::document_cache::DocumentCache;
 use crate::storage::error::Error;
 use crate::storage::event_revisions::EventRevisions;
 use crate::storage::generations::GenerationStore;
-use crate::storage::kv::{KvStore, StoreEnv};
+use crate::storage::kv::{KvStore, RecentWrites, StoreEnv};
 use crate::storage::shared_dir::SharedDir;
 use crate::storage::state::{DOC, INDEX, META, SPEC, keys};
 use crate::storage::state_dir::{self, StateDir};
@@ -45,6 +46,10 @@ pub use reclaim::{CompactionResult, DeadData};
 pub use space_use::StateSpace;
 pub use state_pairs::{PairVisitor, StateLoader};
 pub use vacuum::VacuumCursor;
+
+/// A load counts as running for this many adjustments of the compactions after its last rows.
+/// They run once a second, so that spans the pause between two tables of an import.
+const LOAD_ROUNDS: u32 = 3;
 
 /// One node's state. Cheap to share behind an `Arc`; every method may block on the disk.
 pub struct Engine {
@@ -68,6 +73,8 @@ pub struct Engine {
     /// The source of `txid_current()` while this node is the leader.
     pub(crate) transaction_ids: Mutex<transaction_ids::TransactionIds>,
     disk_budget: DiskBudget,
+    /// For how many more calls of [`Self::adjust_compactions`] a load counts as running.
+    load_rounds_left: AtomicU32,
 }
 
 /// Contents of a checkpoint, read from its files.
@@ -108,6 +115,7 @@ impl Engine {
             current: ArcSwap::from_pointee(current),
             transaction_ids: Mutex::default(),
             disk_budget: DiskBudget::default(),
+            load_rounds_left: AtomicU32::new(0),
             writing: Mutex::new(()),
             collecting: Mutex::new(None),
             dead_data: Mutex::new(None),
@@ -256,11 +264,13 @@ impl Engine {
         if let Some(collection) = plan.truncated {
             current.document_cache.evict_collection(collection, plan.meta.revision);
         }
-        // The rows of a load would displace the documents that are in use.
-        let documents = plan.batch.single_writes(DOC).map(|(key, document)| {
-            let is_loaded = plan.loaded.is_some_and(|table| table == keys::doc_collection(key));
-            (key, if is_loaded { None } else { document })
-        });
+        if plan.loaded.is_some() {
+            self.load_rounds_left.store(LOAD_ROUNDS, Ordering::Relaxed);
+        }
+        // The rows of a load would displace the documents that are in use. They are new, so the
+        // cache has no earlier versions of them.
+        let is_loaded = |key: &[u8]| plan.loaded == Some(keys::doc_collection(key));
+        let documents = plan.batch.single_writes(DOC).filter(|(key, _)| !is_loaded(key));
         current.document_cache.update(documents, plan.meta.revision);
         current.derived_cache.record(&plan.batch, plan.meta.revision)?;
         if let Some(collection) = plan.reverted.or(plan.truncated) {
@@ -405,7 +415,11 @@ impl Engine {
     /// # Errors
     /// As [`KvStore::adjust_compactions`].
     pub fn adjust_compactions(&self, free_bytes: u64) -> Result<(), Error> {
-        Ok(self.current().store.adjust_compactions(free_bytes)?)
+        let count_down = |rounds: u32| rounds.checked_sub(1);
+        let counted =
+            self.load_rounds_left.try_update(Ordering::Relaxed, Ordering::Relaxed, count_down);
+        let writes = if counted.is_ok() { RecentWrites::Load } else { RecentWrites::Ordinary };
+        Ok(self.current().store.adjust_compactions(free_bytes, writes)?)
     }
 
     /// The keys that scans have skipped since the last call: [`KvStore::take_skipped_keys`].

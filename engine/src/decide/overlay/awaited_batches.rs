@@ -55,7 +55,7 @@ pub(in crate::decide) struct SpilledKeys {
     unique_values: HashSet<u64>,
 }
 
-fn hash_row(table: u32, id: &[u8]) -> u64 {
+pub(super) fn hash_row(table: u32, id: &[u8]) -> u64 {
     xxh3_64_with_seed(id, table.into())
 }
 
@@ -64,7 +64,7 @@ fn hash_value(index_prefix: [u8; 8], value: &[u8]) -> u64 {
 }
 
 /// Like [`hash_value`], for the value's key in its index.
-fn hash_key(key: &[u8]) -> Option<u64> {
+pub(super) fn hash_key(key: &[u8]) -> Option<u64> {
     let (prefix, value) = key.split_first_chunk()?;
     Some(hash_value(*prefix, value))
 }

@@ -14,6 +14,7 @@ use aerodb_sql::LockMode;
 use super::awaited_batches::SpilledKeys;
 use super::checkpoint::RECORD_BYTES;
 use super::index_entries::{self, IndexChangeSet, IndexFieldReader};
+use super::used_keys::{FreeKeys, UsedKeys};
 use super::{BatchSummary, Overlay};
 use crate::catalog::sql::to_refusal;
 use crate::decide::base::error::DecideError;
@@ -32,8 +33,7 @@ const LOAD_ROWS_MIN: usize = 10_000;
 /// The state of a running load.
 pub(super) struct BulkWriter {
     table: u32,
-    /// No row of the table has a higher ID, in the store or in memory.
-    highest_id: Vec<u8>,
+    used_keys: UsedKeys,
     field_reader: IndexFieldReader,
     buffer: LoadBuffer,
 }
@@ -101,19 +101,47 @@ impl Overlay {
 
     /// Begins a load of `table`, which must be marked and [support](Self::supports_load) it.
     pub(in crate::decide) fn begin_load(&mut self, table: u32) -> Result<(), Error> {
+        self.spill.load = Some(Box::new(BulkWriter {
+            table,
+            used_keys: self.summarize_keys(table)?,
+            field_reader: IndexFieldReader::default(),
+            buffer: LoadBuffer::default(),
+        }));
+        Ok(())
+    }
+
+    /// The IDs and unique values that `table` has now. All are known if none of its rows is stored.
+    fn summarize_keys(&self, table: u32) -> Result<UsedKeys, Error> {
         let snapshot = self.snapshot();
         let from = keys::collection_prefix(table);
         let is_reversed = true;
         let mut rows = snapshot.scan(DOC, &from, &keys::collection_end(table), is_reversed);
         let stored = rows.next()?.map(|(key, _)| keys::doc_id(key));
+        let pending = self.pending_since(table, 0).map(|(id, _)| id.as_bytes()).max();
+        // Generated IDs ascend, so only a primary key or a unique index needs the Bloom filter.
+        let definition = self.catalog().by_id(table).and_then(|it| it.sql_table.as_deref());
+        let has_keys = definition.is_some_and(|it| !it.primary_key.is_empty())
+            || self.catalog().indexes(table).iter().any(|it| it.definition.unique);
+        if has_keys
+            && stored.or(pending).is_none()
+            && let Some(keys) = self.list_staged_keys(table)
+        {
+            return Ok(keys);
+        }
         let staged = self.list_staged_ids(table).map(str::as_bytes).max();
-        self.spill.load = Some(Box::new(BulkWriter {
-            table,
-            highest_id: stored.max(staged).unwrap_or_default().to_vec(),
-            field_reader: IndexFieldReader::default(),
-            buffer: LoadBuffer::default(),
-        }));
-        Ok(())
+        Ok(UsedKeys::up_to(table, stored.max(pending).max(staged).unwrap_or_default()))
+    }
+
+    /// The keys of the staged rows of `table`, unless one of those cannot be indexed.
+    fn list_staged_keys(&self, table: u32) -> Option<UsedKeys> {
+        let mut keys = UsedKeys::empty(table, self.choose_spill_bytes());
+        let mut reader = IndexFieldReader::default();
+        for ((_, id), staged) in self.staged.iter().filter(|(key, _)| key.0 == table) {
+            let row = staged.now.as_ref();
+            let entries = index_entries::compute_changes(self, &mut reader, table, id, None, row);
+            keys.add_row(id, &entries.ok()?);
+        }
+        Some(keys)
     }
 
     /// The table of the running load.
@@ -128,33 +156,26 @@ impl Overlay {
         self.spill.load = None;
     }
 
-    /// Records that the loaded table gets the row `id`. Returns true if that is above all its other
-    /// IDs, and is thus known to be free.
-    pub(in crate::decide) fn raise_highest_id(&mut self, id: &str) -> bool {
-        let Some(load) = &mut self.spill.load else { return false };
-        let is_highest = id.as_bytes() > load.highest_id.as_slice();
-        if is_highest {
-            id.as_bytes().clone_into(&mut load.highest_id);
-        }
-        is_highest
-    }
-
-    /// Computes the index entries of a new row of the loaded table. Returns `None` if they are
-    /// invalid, or if a buffered row may have its ID or one of its unique values.
+    /// Computes the index entries of a new row of the loaded table, and records its keys. Returns
+    /// `None` if the entries are invalid, or if a buffered row may have one of those keys.
     pub(in crate::decide) fn index_loaded_row(
         &mut self,
         id: &str,
         row: &DocumentRecord,
-    ) -> Option<IndexChangeSet> {
+    ) -> Option<(IndexChangeSet, FreeKeys)> {
         let mut load = self.spill.load.take()?;
         let reader = &mut load.field_reader;
         let changes = index_entries::compute_changes(self, reader, load.table, id, None, Some(row));
         let load = self.spill.load.insert(load);
         let changes = changes.ok()?;
+        let free = load.used_keys.add_row(id, &changes);
         let buffered = &load.buffer.keys;
-        let is_repeated = buffered.may_have_row(load.table, id.as_bytes())
-            || changes.list_claimed().any(|key| buffered.may_have_value(key));
-        if is_repeated && !crate::planted!("load-misses-own-keys") { None } else { Some(changes) }
+        let is_repeated = (!free.id && buffered.may_have_row(load.table, id.as_bytes()))
+            || (!free.values && changes.list_claimed().any(|key| buffered.may_have_value(key)));
+        if is_repeated && !crate::planted!("load-misses-own-keys") {
+            return None;
+        }
+        Some((changes, free))
     }
 
     /// Whether a run can hold `row`, and the transaction has no other version of it in memory.

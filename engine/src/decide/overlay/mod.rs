@@ -30,6 +30,7 @@ mod run_batches;
 mod spill;
 mod transfer;
 mod truncation;
+mod used_keys;
 mod write_log;
 
 use std::cell::RefCell;

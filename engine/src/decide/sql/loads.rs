@@ -118,18 +118,20 @@ impl OverlayHost<'_, '_> {
         values: &[SqlValue],
         meter: &mut SqlMeter,
     ) -> Result<(), HostError> {
-        let changes = self.writer.overlay.index_loaded_row(&row.id, &row.record);
-        if changes.is_none() {
+        let Some((changes, free)) = self.writer.overlay.index_loaded_row(&row.id, &row.record)
+        else {
             // The ordinary checks must find the rows that this one may collide with.
             self.end_load().map_err(|failure| self.abort(failure))?;
-        }
-        if !self.writer.overlay.raise_highest_id(&row.id) {
+            self.claim_primary_key(table, target, &row, values, meter)?;
+            return self.stage_proposed(target, row);
+        };
+        if !free.id {
             self.claim_primary_key(table, target, &row, values, meter)?;
         }
         self.validate_proposed(target, &row)?;
-        if let Some(changes) = changes
-            && self.writer.overlay.can_buffer_row(target.id, &row.id, &row.record)
-            && self.satisfies_keys(target.id, &row, &changes, meter)?
+        if self.writer.overlay.can_buffer_row(target.id, &row.id, &row.record)
+            && (free.values || self.are_values_free(target.id, &row, &changes, meter)?)
+            && self.satisfies_foreign_keys(target.id, &row, meter)?
         {
             return Ok(self.writer.overlay.buffer_row(&row.id, &row.record, &changes)?);
         }
@@ -137,9 +139,9 @@ impl OverlayHost<'_, '_> {
         Ok(())
     }
 
-    /// Whether the unique values of the new `row` are free, and the rows that it references exist.
-    fn satisfies_keys(
-        &mut self,
+    /// Whether no other row has one of the unique values of the new `row`.
+    fn are_values_free(
+        &self,
         table: u32,
         row: &ProposedRow,
         changes: &IndexChangeSet,
@@ -156,7 +158,17 @@ impl OverlayHost<'_, '_> {
                 return Ok(false);
             }
         }
-        if !has_foreign_keys(catalog, table) {
+        Ok(true)
+    }
+
+    /// Whether the rows that the new `row` references exist.
+    fn satisfies_foreign_keys(
+        &mut self,
+        table: u32,
+        row: &ProposedRow,
+        meter: &mut SqlMeter,
+    ) -> Result<bool, HostError> {
+        if !has_foreign_keys(self.writer.overlay.catalog(), table) {
             return Ok(true);
         }
         self.has_referenced_rows(table, DocumentVersion::new(&row.id, row.record.clone()), meter)

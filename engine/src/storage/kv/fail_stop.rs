@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::{
-    Cf, Error, FamilyFiles, KeyRange, KeyValue, KvScan, KvSnapshot, KvStore, Result, StoreEnv,
-    StoreErrorKind, StoreOptions, StoreSequences, UnflushedData, WriteBatch,
+    Cf, Error, FamilyFiles, KeyRange, KeyValue, KvScan, KvSnapshot, KvStore, RecentWrites, Result,
+    StoreEnv, StoreErrorKind, StoreOptions, StoreSequences, UnflushedData, WriteBatch,
 };
 
 /// Called with an error before it is returned.
@@ -101,8 +101,8 @@ impl KvStore for ErrorReporting<Arc<dyn KvStore>> {
         self.inner.adjust_cache_warming(families)
     }
 
-    fn adjust_compactions(&self, free_bytes: u64) -> Result<()> {
-        self.inner.adjust_compactions(free_bytes)
+    fn adjust_compactions(&self, free_bytes: u64, writes: RecentWrites) -> Result<()> {
+        self.inner.adjust_compactions(free_bytes, writes)
     }
 
     fn take_skipped_keys(&self) -> u64 {

@@ -116,6 +116,15 @@ pub fn verify_if_present(env: &dyn StoreEnv, dir: &Path, spec: &StoreOptions) ->
     if dir.join("CURRENT").exists() { env.verify(dir, spec, None) } else { Ok(()) }
 }
 
+/// What a store has received since its compactions were last adjusted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RecentWrites {
+    /// Any writes except those of a load.
+    Ordinary,
+    /// Rows of a load, of which many more are likely to follow.
+    Load,
+}
+
 /// An open store.
 pub trait KvStore: Send + Sync + 'static {
     /// The newest value of `key`.
@@ -202,10 +211,11 @@ pub trait KvStore: Send + Sync + 'static {
     }
 
     /// Sizes the automatic compactions for `free_bytes`, and pauses those that could need more.
+    /// During a load, more L0 files accumulate before a compaction starts.
     ///
     /// # Errors
     /// If the setting cannot be saved. The stored data is unaffected.
-    fn adjust_compactions(&self, _free_bytes: u64) -> Result<()> {
+    fn adjust_compactions(&self, _free_bytes: u64, _writes: RecentWrites) -> Result<()> {
         Ok(())
     }
 

@@ -44,9 +44,9 @@ use self::scan::{RangeScan, ScanOrder};
 use self::skipped_keys::SkippedKeys;
 use self::synced_marker::SyncedMarker;
 use super::{
-    Cf, EmptyScan, Error, FailedScan, FamilyFiles, KeyRange, KvScan, KvSnapshot, KvStore, Result,
-    StoreEnv, StoreErrorKind, StoreOptions, StoreSequences, StoreWrite, UnflushedData, WalMode,
-    WriteBatch,
+    Cf, EmptyScan, Error, FailedScan, FamilyFiles, KeyRange, KvScan, KvSnapshot, KvStore,
+    RecentWrites, Result, StoreEnv, StoreErrorKind, StoreOptions, StoreSequences, StoreWrite,
+    UnflushedData, WalMode, WriteBatch,
 };
 
 /// The fraction of a memtable used for its Bloom filter: ten bits per key for index entries.
@@ -472,11 +472,11 @@ impl KvStore for RocksStore {
         warming.adjust(&self.db, &families)
     }
 
-    fn adjust_compactions(&self, free_bytes: u64) -> Result<()> {
+    fn adjust_compactions(&self, free_bytes: u64, writes: RecentWrites) -> Result<()> {
         let Some(guard) = &self.compaction_guard else { return Ok(()) };
         let files = self.list_files();
         let families = (0..files.len()).map(|position| self.family(Cf(position as u8)));
-        guard.adjust(&self.db, &families.collect::<Result<Vec<_>>>()?, &files, free_bytes)
+        guard.adjust(&self.db, &families.collect::<Result<Vec<_>>>()?, &files, free_bytes, writes)
     }
 
     fn take_skipped_keys(&self) -> u64 {

@@ -91,6 +91,17 @@ pub(super) fn has_large_values(row: &[u8]) -> bool {
     row.get(HEADER_BYTES - 1).is_some_and(|byte| byte & HAS_LARGE_VALUES != 0)
 }
 
+/// Writes the row that has `name_block` between the two parts of [`RowView::split_around_names`],
+/// which are concatenated in `rest`. Returns `None` if `rest` is too short.
+pub(super) fn restore_names(rest: &[u8], name_block: &[u8], row: &mut Vec<u8>) -> Option<()> {
+    let header = RowView { bytes: rest.get(..HEADER_BYTES)?, values: None };
+    let (values, directory) = rest.split_at(rest.len().checked_sub(header.directory_bytes())?);
+    for part in [values, name_block, directory] {
+        row.extend_from_slice(part);
+    }
+    Some(())
+}
+
 /// A borrowed packed row. A *slot* is the position of a field in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowView<'a> {
@@ -198,6 +209,12 @@ impl<'a> RowView<'a> {
     #[inline]
     pub fn name_block(self) -> &'a [u8] {
         &self.bytes[self.find_start(self.field_count())..self.bytes.len() - self.directory_bytes()]
+    }
+
+    /// The bytes before the [names](Self::name_block), and those after them.
+    pub(super) fn split_around_names(self) -> [&'a [u8]; 2] {
+        let directory_start = self.bytes.len() - self.directory_bytes();
+        [&self.bytes[..self.find_start(self.field_count())], &self.bytes[directory_start..]]
     }
 
     /// The name in each slot. None of them needs JSON escapes.

@@ -6,8 +6,11 @@ use aerodb_proto::{Effect, HiddenBatch, PutDoc, RowRun, hidden_batch};
 use aerodb_sql::{PrefixDecoder, PrefixEncoder};
 use bytes::Bytes;
 
-use super::packed_row::RowView;
+use super::packed_row::{RowView, restore_names};
 use crate::storage::error::Error;
+
+/// Set in an element of [`RowRun::row_sizes`] if the row omits its field names.
+const OMITS_NAMES: u32 = 1;
 
 /// A run under construction.
 #[derive(Default)]
@@ -15,23 +18,36 @@ pub(crate) struct RowRunBuilder {
     ids: PrefixEncoder,
     rows: Vec<u8>,
     row_sizes: Vec<u32>,
+    /// The field names of the last row.
+    name_block: Vec<u8>,
+    omitted_bytes: usize,
 }
 
 impl RowRunBuilder {
     /// Appends a row that has no large values.
     pub(crate) fn push(&mut self, id: &str, row: RowView<'_>) {
         self.ids.push(id.as_bytes());
-        self.rows.extend_from_slice(row.bytes);
-        self.row_sizes.push(row.bytes.len() as u32);
+        let name_block = row.name_block();
+        if name_block == self.name_block {
+            let [values, directory] = row.split_around_names();
+            self.rows.extend_from_slice(values);
+            self.rows.extend_from_slice(directory);
+            self.row_sizes.push(2 * (values.len() + directory.len()) as u32 + OMITS_NAMES);
+            self.omitted_bytes += name_block.len();
+        } else {
+            name_block.clone_into(&mut self.name_block);
+            self.rows.extend_from_slice(row.bytes);
+            self.row_sizes.push(2 * row.bytes.len() as u32);
+        }
     }
 
     pub(crate) fn row_count(&self) -> usize {
         self.row_sizes.len()
     }
 
-    /// The approximate size of the run in the log.
+    /// The approximate size of the rows once they are stored.
     pub(crate) fn measure_bytes(&self) -> usize {
-        self.ids.block().len() + self.rows.len()
+        self.ids.block().len() + self.rows.len() + self.omitted_bytes
     }
 
     /// The run, whose creation time is left to the decide task.
@@ -67,8 +83,18 @@ pub(crate) fn visit_run_rows(
     let corrupt = || Error::malformed("a run of rows", "its IDs and rows do not match");
     let mut ids = RunIds::new(run.ids.clone());
     let mut unread = &run.rows[..];
+    let mut name_block: &[u8] = &[];
+    let mut restored = Vec::new();
     for size in &run.row_sizes {
-        let row = unread.split_off(..*size as usize).ok_or_else(corrupt)?;
+        let logged = unread.split_off(..*size as usize / 2).ok_or_else(corrupt)?;
+        let row = if size & OMITS_NAMES == 0 {
+            name_block = RowView::parse(logged)?.name_block();
+            logged
+        } else {
+            restored.clear();
+            restore_names(logged, name_block, &mut restored).ok_or_else(corrupt)?;
+            &restored
+        };
         visit(ids.read_next()?.ok_or_else(corrupt)?, row)?;
     }
     if unread.is_empty() && ids.read_next()?.is_none() { Ok(()) } else { Err(corrupt()) }
@@ -111,9 +137,11 @@ mod tests {
     fn a_run_returns_its_rows_unless_it_is_damaged() {
         let mut builder = RowRunBuilder::default();
         let mut expected = Vec::new();
-        for (id, number) in [("b1", 1), ("b", 70_000), ("a", 0)] {
+        for (id, name, number) in
+            [("b1", "first", 1), ("b", "first", 70_000), ("a", "other", 0), ("c", "other", 1)]
+        {
             let mut packer = RowPacker::new(id.as_bytes(), 1, 0);
-            packer.push(b"n", RowCell::Int(number));
+            packer.push(name.as_bytes(), RowCell::Int(number));
             let row = packer.finish().unwrap();
             builder.push(id, row.view());
             expected.push((id.as_bytes().to_vec(), row.bytes.to_vec()));
@@ -126,6 +154,7 @@ mod tests {
         };
         visit_run_rows(&run, &mut collect).unwrap();
         assert_eq!(found, expected);
+        assert_eq!(run.rows.windows(5).filter(|bytes| bytes == b"first").count(), 1);
 
         for damaged in [
             RowRun { ids: Bytes::new(), ..run.clone() },

@@ -54,7 +54,22 @@ fn loaded_rows_are_indexed_and_hidden_until_the_commit() {
 #[test]
 fn a_load_finds_a_duplicate_wherever_its_twin_is() {
     // The twin is committed, staged before the load, stored, in flight, or still in the writer.
-    for twin in [1, 3, 20, 50, 55, 57, 58, 59] {
+    check_duplicates(start, &[1, 3, 20, 50, 55, 57, 58, 59]);
+}
+
+#[test]
+fn a_load_of_an_empty_table_finds_a_duplicate() {
+    let start_empty = || {
+        let mut clients = start();
+        clients.play("http delete from c");
+        clients
+    };
+    check_duplicates(start_empty, &[3, 20, 50, 55, 57, 58, 59]);
+}
+
+/// Checks that a load fails if its last row has the ID or the unique value of one of the `twins`.
+fn check_duplicates(start: impl Fn() -> TestClients, twins: &[u32]) {
+    for twin in twins {
         let repeated = format!("case n when 60 then {twin} else n end");
         for columns in [format!("({repeated})::text, n, n"), format!("n::text, n, {repeated}")] {
             let mut clients = start();

@@ -3,6 +3,9 @@
 //! RocksDB merges L0 with the whole level below it, however little space is free, and the failed
 //! write would fence the node. The levels therefore shrink as the disk fills. If it fills too fast
 //! for that, the compactions are paused. Manual ones check the space first, so they continue.
+//!
+//! During a load, L0 collects more tables if the space allows it, because each compaction would
+//! rewrite the rows of the previous ones.
 
 use std::fs;
 use std::path::Path;
@@ -12,16 +15,24 @@ use rocksdb::{ColumnFamily, DB};
 
 use super::error;
 use super::level_sizes::LevelSizes;
-use crate::storage::kv::{FamilyFiles, Result, StoreOptions, find_overlapping, sum_bytes};
+use crate::storage::kv::{
+    FamilyFiles, RecentWrites, Result, StoreOptions, find_overlapping, sum_bytes,
+};
 
 const ACTION: &str = "adjusting compactions to the free disk space";
 /// A compaction leaves this fraction of the free space for the log and for other families.
 const UNTOUCHED_DIVISOR: u64 = 4;
+/// The number of tables in L0 that starts a compaction, normally and during a load.
+const FLUSHED_TABLES_MAX: u32 = 4;
+const LOADED_TABLES_MAX: u32 = 10;
+/// The higher number applies only if the free space holds this many memtables.
+const FREE_MEMTABLES_FOR_LOAD: u64 = 64;
 
 /// How RocksDB compacts a column family.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct CompactionSettings {
     pub(super) sizes: LevelSizes,
+    flushed_tables_max: u32,
     is_paused: bool,
     /// False after a failed change, which RocksDB may have made nevertheless.
     is_confirmed: bool,
@@ -43,7 +54,12 @@ impl CompactionGuard {
         let is_paused = rustix::fs::statvfs(dir)
             .is_ok_and(|disk| disk.f_blocks > 0 && disk.f_bavail * disk.f_frsize < stored_bytes);
         let configured = LevelSizes::new(spec.write_buffer_bytes);
-        let settings = CompactionSettings { sizes: configured, is_paused, is_confirmed: true };
+        let settings = CompactionSettings {
+            sizes: configured,
+            flushed_tables_max: FLUSHED_TABLES_MAX,
+            is_paused,
+            is_confirmed: true,
+        };
         Self { configured, families: spec.families.iter().map(|_| Mutex::new(settings)).collect() }
     }
 
@@ -65,6 +81,7 @@ impl CompactionGuard {
         families: &[&ColumnFamily],
         files: &[FamilyFiles],
         free_bytes: u64,
+        writes: RecentWrites,
     ) -> Result<()> {
         let measure = |family: &&ColumnFamily| {
             let bytes = db.property_int_value_cf(*family, "rocksdb.cur-size-all-mem-tables");
@@ -73,6 +90,8 @@ impl CompactionGuard {
         let unflushed = families.iter().map(measure).collect::<Result<Vec<u64>>>()?;
         // A smaller size also applies to the current memtable, and so flushes all families.
         let can_flush = 2 * unflushed.iter().sum::<u64>() < free_bytes;
+        let can_wait = writes == RecentWrites::Load
+            && free_bytes / FREE_MEMTABLES_FOR_LOAD >= self.configured.memtable_bytes;
         let mut result = Ok(());
         for (position, family) in families.iter().enumerate() {
             // A flush starts the compaction, which then writes the same data again.
@@ -81,6 +100,7 @@ impl CompactionGuard {
             let fitting = current.sizes.fit(free_bytes, self.configured);
             let wanted = CompactionSettings {
                 sizes: if can_flush { fitting } else { current.sizes },
+                flushed_tables_max: if can_wait { LOADED_TABLES_MAX } else { FLUSHED_TABLES_MAX },
                 is_paused: needed_bytes > free_bytes - free_bytes / UNTOUCHED_DIVISOR,
                 is_confirmed: true,
             };
@@ -98,7 +118,11 @@ impl CompactionGuard {
 fn change_settings(db: &DB, family: &ColumnFamily, settings: CompactionSettings) -> Result<()> {
     let sizes = settings.sizes.to_options().map(|(name, bytes)| (name, bytes.to_string()));
     let is_paused = settings.is_paused.to_string();
-    let mut options = vec![("disable_auto_compactions", is_paused.as_str())];
+    let flushed_tables_max = settings.flushed_tables_max.to_string();
+    let mut options = vec![
+        ("disable_auto_compactions", is_paused.as_str()),
+        ("level0_file_num_compaction_trigger", flushed_tables_max.as_str()),
+    ];
     options.extend(sizes.iter().map(|(name, value)| (*name, value.as_str())));
     db.set_options_cf(family, &options).map_err(|e| error(ACTION, &e))
 }
@@ -153,7 +177,7 @@ mod tests {
     fn compactions_wait_for_disk_space_without_slowing_writes() {
         let (store, _dir) = store();
         write(&*store, "a=0 z=0");
-        store.adjust_compactions(0).unwrap();
+        store.adjust_compactions(0, RecentWrites::Ordinary).unwrap();
         for value in 0..30 {
             write(&*store, &format!("a={value} z={value}"));
             store.flush().unwrap();
@@ -162,7 +186,23 @@ mod tests {
         assert_eq!(store.list_files()[0].flushed.len(), 30);
         assert!(!store.is_stalled() && store.compaction_backlog() == 0);
 
-        store.adjust_compactions(1 << 30).unwrap();
+        store.adjust_compactions(1 << 30, RecentWrites::Ordinary).unwrap();
+        store.wait_for_compactions();
+        assert!(store.list_files()[0].flushed.is_empty());
+    }
+
+    #[test]
+    fn compactions_wait_for_the_end_of_a_load() {
+        let (store, _dir) = store();
+        store.adjust_compactions(1 << 40, RecentWrites::Load).unwrap();
+        for value in 0..8 {
+            write(&*store, &format!("a={value} z={value}"));
+            store.flush().unwrap();
+        }
+        store.wait_for_compactions();
+        assert_eq!(store.list_files()[0].flushed.len(), 8);
+
+        store.adjust_compactions(1 << 40, RecentWrites::Ordinary).unwrap();
         store.wait_for_compactions();
         assert!(store.list_files()[0].flushed.is_empty());
     }
@@ -176,7 +216,7 @@ mod tests {
         for key in 0..30 {
             write(&*store, &format!("{key}={value}"));
             if key == 20 {
-                store.adjust_compactions(1 << 20).unwrap();
+                store.adjust_compactions(1 << 20, RecentWrites::Ordinary).unwrap();
             }
         }
         store.wait_for_compactions();
@@ -189,10 +229,10 @@ mod tests {
         let elsewhere = TempDir::new().unwrap();
         write(&*store, "a=0");
         fs::rename(dir.path(), elsewhere.path()).unwrap();
-        store.adjust_compactions(0).unwrap_err();
+        store.adjust_compactions(0, RecentWrites::Ordinary).unwrap_err();
         fs::rename(elsewhere.path(), dir.path()).unwrap();
 
-        store.adjust_compactions(1 << 40).unwrap();
+        store.adjust_compactions(1 << 40, RecentWrites::Ordinary).unwrap();
         for value in 0..30 {
             write(&*store, &format!("a={value} z={value}"));
             store.flush().unwrap();

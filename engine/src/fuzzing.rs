@@ -69,5 +69,12 @@ pub fn inserts(
 /// As [`Engine::apply`].
 pub fn plan(engine: &Engine, entries: &[ApplyEntry]) -> Result<Vec<ApplyResult>, Error> {
     let current = engine.current();
-    Ok(apply::plan(&current.tables, &current.document_cache, &current.meta, entries)?.applied)
+    Ok(apply::plan(
+        &current.tables,
+        &current.document_cache,
+        &current.helpers,
+        &current.meta,
+        entries,
+    )?
+    .applied)
 }

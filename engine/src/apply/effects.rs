@@ -4,6 +4,8 @@
 //! A *run* is a sequence of entries that is applied as one atomic batch. Nodes split the log into
 //! runs differently, so the resulting state must not depend on the boundaries.
 
+use std::sync::Arc;
+
 use aerodb_proto as proto;
 use bytes::Bytes;
 use hashbrown::hash_map::Entry;
@@ -19,6 +21,7 @@ use crate::base::packed_keys::PackedKeys;
 use crate::base::shared_bytes::SharedBytes;
 use crate::catalog;
 use crate::catalog::key_conversions::is_conversion_batch;
+use crate::query::scan_threads::ThreadBudget;
 use crate::storage::document_cache::DocumentCache;
 use crate::storage::error::Error;
 use crate::storage::generations::GenerationStore;
@@ -32,6 +35,7 @@ use crate::storage::state::{self, CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, ME
 pub(super) struct EffectWriter<'a> {
     pub(super) store: &'a GenerationStore,
     cached: &'a DocumentCache,
+    pub(super) helpers: &'a Arc<ThreadBudget>,
     pub(super) meta: StateMeta,
     pub(super) batch: WriteBatch,
     /// This run's writes to the `meta` column family so far (`None`: deleted). Later effects read
@@ -101,11 +105,13 @@ impl<'a> EffectWriter<'a> {
     pub(super) fn new(
         store: &'a GenerationStore,
         cached: &'a DocumentCache,
+        helpers: &'a Arc<ThreadBudget>,
         meta: StateMeta,
     ) -> Self {
         Self {
             store,
             cached,
+            helpers,
             meta,
             batch: WriteBatch::new(),
             pending: HashMap::new(),
@@ -268,7 +274,7 @@ impl<'a> EffectWriter<'a> {
             self.meta.revision = effects.revision;
         }
         let outcome = effects.outcome.take().unwrap_or_default();
-        self.indexes.prefetch(self.store, &effects.effects)?;
+        self.indexes.prefetch(self.store, self.helpers, &effects.effects)?;
         for (position, effect) in effects.effects.into_iter().enumerate() {
             let kind =
                 effect.kind.ok_or_else(|| Error::UnknownOperation("unknown effect kind".into()))?;

@@ -175,7 +175,7 @@ impl EffectWriter<'_> {
             _ => {}
         }
         self.prefetch_replaced(&effects)?;
-        self.indexes.prefetch(self.store, &effects)?;
+        self.indexes.prefetch(self.store, self.helpers, &effects)?;
         for (position, effect) in effects.into_iter().enumerate() {
             match effect.kind {
                 Some(Kind::PutDoc(put)) if put.collection_id == collection => {

@@ -6,16 +6,19 @@
 //! document's sort key or one of its array elements.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::effects::put_counters;
 use crate::base::hash_maps::IndexMap;
 use crate::base::shared_bytes::SharedBytes;
 use crate::document::index::EntryRole;
+use crate::query::scan_threads::ThreadBudget;
 use crate::storage::error::Error;
 use crate::storage::generations::GenerationStore;
-use crate::storage::kv::WriteBatch;
+use crate::storage::kv::{KvSnapshot, WriteBatch};
 use crate::storage::state::entry_run::{split_entry, visit_batch_keys};
 use crate::storage::state::record::IndexEntry;
 use crate::storage::state::{self, INDEX, INDEX_HISTORY, META, keys};
@@ -26,6 +29,9 @@ use aerodb_proto::{Effect, IndexBatch, IndexChange, IndexCounts};
 const PREFETCHED_ENTRIES_MIN: usize = 64;
 /// The number of entries read in one batch. Each pins a storage block during the read.
 pub(super) const PREFETCH_BATCH_ENTRIES: usize = 256;
+
+/// The number of entries that are worth another thread.
+const THREAD_ENTRIES_MIN: usize = 512;
 
 /// What a run knows about a key in [`INDEX`]. `None` means that it has no entry.
 #[derive(Clone, Copy)]
@@ -162,6 +168,7 @@ impl IndexWrites {
     pub(super) fn prefetch(
         &mut self,
         store: &GenerationStore,
+        helpers: &Arc<ThreadBudget>,
         effects: &[Effect],
     ) -> Result<(), Error> {
         let documents = effects.iter().filter_map(|effect| match &effect.kind {
@@ -185,12 +192,22 @@ impl IndexWrites {
         self.entries.reserve(needed.len());
         self.historical.reserve(count);
         let snapshot = store.snapshot();
-        for batch in needed.chunks_mut(PREFETCH_BATCH_ENTRIES) {
-            let batch_keys: Vec<&[u8]> = batch.iter().map(|key| &key[..]).collect();
-            let found = snapshot.get_many(INDEX, &batch_keys)?;
-            for (key, stored) in batch.iter_mut().zip(found) {
-                let entry = stored.map(|bytes| IndexEntry::decode(&bytes)).transpose()?;
-                self.entries.entry(std::mem::take(key)).or_insert(KeyState::Stored(entry));
+        let permit = helpers.take((needed.len() / THREAD_ENTRIES_MIN).saturating_sub(1));
+        // The entries of one index can be much closer together than those of another, so the
+        // threads take the next batch when they are done with one.
+        let batches = Mutex::new(needed.chunks(PREFETCH_BATCH_ENTRIES).enumerate());
+        let take_batch = || batches.lock().next();
+        let read_batches = |(): &()| -> Vec<_> {
+            let read = |(position, batch)| (position, read_entries(&*snapshot, batch));
+            std::iter::from_fn(take_batch).map(read).collect()
+        };
+        let found = permit.map_parts(&vec![(); permit.threads() + 1], read_batches);
+        let mut found: Vec<_> = found.into_iter().flatten().collect();
+        found.sort_unstable_by_key(|(position, _)| *position);
+        let mut needed = needed.into_iter();
+        for (_, entries) in found {
+            for (entry, key) in entries?.into_iter().zip(&mut needed) {
+                self.entries.entry(key).or_insert(KeyState::Stored(entry));
             }
         }
         Ok(())
@@ -376,6 +393,15 @@ impl IndexWrites {
         }
         Ok(store.get(INDEX, key)?.map(|bytes| IndexEntry::decode(&bytes)).transpose()?)
     }
+}
+
+fn read_entries(
+    snapshot: &dyn KvSnapshot,
+    keys: &[Bytes],
+) -> Result<Vec<Option<IndexEntry>>, Error> {
+    let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
+    let found = snapshot.get_many(INDEX, &keys)?.into_iter();
+    found.map(|stored| Ok(stored.map(|bytes| IndexEntry::decode(&bytes)).transpose()?)).collect()
 }
 
 fn duplicate_entry_error(key: &[u8]) -> Error {

@@ -14,12 +14,15 @@ mod sessions;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
 use aerodb_proto as proto;
 use bytes::Bytes;
 use prost::Message;
 use proto::StateMeta;
 
 use crate::planted;
+use crate::query::scan_threads::ThreadBudget;
 use crate::storage::document_cache::DocumentCache;
 use crate::storage::error::Error;
 use crate::storage::generations::GenerationStore;
@@ -91,10 +94,11 @@ pub(crate) struct ApplyBatch {
 pub(crate) fn plan(
     store: &GenerationStore,
     cached: &DocumentCache,
+    helpers: &Arc<ThreadBudget>,
     meta: &StateMeta,
     entries: &[ApplyEntry],
 ) -> Result<ApplyBatch, Error> {
-    let mut writer = EffectWriter::new(store, cached, *meta);
+    let mut writer = EffectWriter::new(store, cached, helpers, *meta);
     let mut applied = Vec::with_capacity(entries.len());
     for entry in entries {
         let expected = writer.meta.applied.as_ref().map_or(0, |last| last.index + 1);

@@ -246,7 +246,13 @@ impl Engine {
     /// Applies as many of `entries` as can be written in one batch.
     fn apply_run(&self, entries: &[ApplyEntry]) -> Result<Vec<ApplyResult>, Error> {
         let current = self.current();
-        let plan = apply::plan(&current.tables, &current.document_cache, &current.meta, entries)?;
+        let plan = apply::plan(
+            &current.tables,
+            &current.document_cache,
+            &current.helpers,
+            &current.meta,
+            entries,
+        )?;
         let (level, former) = (plan.meta.level_in_force(), current.meta.level_in_force());
         if level > former {
             // This must precede the batch, so that an older binary never opens data at the new

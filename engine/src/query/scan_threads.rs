@@ -1,10 +1,11 @@
-//! Helper threads for parallel scans. A node allows one helper for each CPU core but one, and all
-//! its queries share them.
+//! Helper threads for large reads. A node allows one helper for each CPU core but one, which its
+//! queries, its writes and apply share.
 
 use std::any::Any;
 use std::cell::Cell;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::thread::{self, JoinHandle};
 
 thread_local! {
     static IS_HELPER: Cell<bool> = const { Cell::new(false) };
@@ -41,6 +42,79 @@ impl ThreadPermit {
     pub(crate) fn threads(&self) -> usize {
         self.threads
     }
+
+    /// Maps the first of `parts` on this thread, and each other on a helper.
+    pub(crate) fn map_parts<P: Sync, T: Send>(
+        &self,
+        parts: &[P],
+        map: impl Fn(&P) -> T + Sync,
+    ) -> Vec<T> {
+        let Some((first, others)) = parts.split_first() else { return Vec::new() };
+        debug_assert!(others.len() <= self.threads);
+        thread::scope(|scope| {
+            let map = &map;
+            let spawn_helper = |part| {
+                let work = move || {
+                    begin_helper_thread();
+                    map(part)
+                };
+                thread::Builder::new().spawn_scoped(scope, work).map_err(|_| part)
+            };
+            let others: Vec<_> = others.iter().map(spawn_helper).collect();
+            let mut results = vec![map(first)];
+            results.extend(others.into_iter().map(|other| match other {
+                Ok(thread) => thread.join().unwrap_or_else(|panic| repeat_panic(&*panic)),
+                // The system refused another thread.
+                Err(part) => map(part),
+            }));
+            results
+        })
+    }
+}
+
+/// A helper that works ahead of its owner. It is stopped and joined on drop.
+pub(crate) struct HelperThread<T> {
+    thread: Option<JoinHandle<T>>,
+    must_stop: Arc<AtomicBool>,
+}
+
+impl<T: Send + 'static> HelperThread<T> {
+    /// Starts `work`, which must return soon after its argument is set. Returns `None` if the
+    /// system refuses another thread.
+    pub(crate) fn spawn(
+        permit: ThreadPermit,
+        work: impl FnOnce(&AtomicBool) -> T + Send + 'static,
+    ) -> Option<Self> {
+        let must_stop = Arc::new(AtomicBool::new(false));
+        let signal = must_stop.clone();
+        let work = move || {
+            // Release the permit when the thread finishes, so that a paused owner holds none.
+            let _permit = permit;
+            begin_helper_thread();
+            work(&signal)
+        };
+        let thread = thread::Builder::new().name("scan".into()).spawn(work).ok()?;
+        Some(Self { thread: Some(thread), must_stop })
+    }
+}
+
+impl<T> HelperThread<T> {
+    /// Stops the helper and takes its result. Later calls return `None`.
+    pub(crate) fn stop(&mut self) -> Option<T> {
+        let thread = self.thread.take()?;
+        self.must_stop.store(true, Ordering::Relaxed);
+        match thread.join() {
+            Ok(result) => Some(result),
+            Err(_) if thread::panicking() => None,
+            Err(panic) => repeat_panic(&*panic),
+        }
+    }
+}
+
+impl<T> Drop for HelperThread<T> {
+    fn drop(&mut self) {
+        self.stop();
+    }
 }
 
 impl Drop for ThreadPermit {
@@ -66,7 +140,7 @@ pub fn is_helper_thread() -> bool {
 
 /// Panics with the message of a helper thread's panic. Unlike `resume_unwind`, this calls the panic
 /// hook.
-pub(crate) fn repeat_panic(panic: &(dyn Any + Send)) -> ! {
+fn repeat_panic(panic: &(dyn Any + Send)) -> ! {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     panic!("{}", text.unwrap_or("a query worker thread panicked"))

@@ -1,16 +1,30 @@
 //! Reads the rows that a statement is about to change in one sorted batch, so that neighbors share
 //! their lookups in the store.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use smallvec::SmallVec;
 
 use super::Overlay;
 use crate::base::packed_keys::PackedKeys;
+use crate::query::scan_threads::HelperThread;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
 use crate::storage::state::keys;
 use crate::storage::state::record::DocumentRecord;
+
+/// A helper stops reading ahead after this size of rows, so that the cache still has the first.
+const READ_AHEAD_BYTES_MAX: usize = 4 << 20;
+
+fn pack_sorted_keys(collection: u32, mut ids: Vec<&str>) -> PackedKeys {
+    ids.sort_unstable();
+    let mut packed = PackedKeys::with_capacity(ids.len());
+    for id in ids {
+        packed.push(keys::doc_parts(&collection.to_be_bytes(), id.as_bytes()));
+    }
+    packed
+}
 
 struct PrefetchedRow {
     key: SmallVec<u8, 64>,
@@ -49,17 +63,37 @@ impl Overlay {
     ) -> Result<(), Error> {
         ids.retain(|id| !self.is_changed(collection, id));
         let Some(state) = &mut self.detached else { return Ok(()) };
-        ids.sort_unstable();
-        let mut packed = PackedKeys::with_capacity(ids.len());
-        for id in ids {
-            packed.push(keys::doc_parts(&collection.to_be_bytes(), id.as_bytes()));
-        }
+        let packed = pack_sorted_keys(collection, ids);
         let mut rows = Vec::with_capacity(packed.len());
         for (key, record) in packed.iter().zip(state.view.read_stored(&packed)?) {
             rows.extend(record.map(|record| PrefetchedRow { key: SmallVec::from(key), record }));
         }
         state.prefetched = PrefetchedRows { view: Arc::downgrade(&state.view), rows };
         Ok(())
+    }
+
+    /// Has a helper thread, if one is free, load the rows of later calls of
+    /// [`Self::prefetch_rows`] into the document cache. Those calls report any error.
+    pub(in crate::decide) fn read_ahead<'a>(
+        &self,
+        collection: u32,
+        batches: impl Iterator<Item = &'a [String]>,
+    ) -> Option<HelperThread<()>> {
+        let view = self.detached.as_ref()?.view.clone();
+        let permit = view.reserve_helper()?;
+        let batches: Vec<PackedKeys> = batches
+            .map(|ids| pack_sorted_keys(collection, ids.iter().map(String::as_str).collect()))
+            .collect();
+        HelperThread::spawn(permit, move |must_stop| {
+            let mut bytes = 0;
+            for batch in &batches {
+                if bytes > READ_AHEAD_BYTES_MAX || must_stop.load(Ordering::Relaxed) {
+                    return;
+                }
+                let Ok(rows) = view.read_stored(batch) else { return };
+                bytes += rows.iter().flatten().map(|row| row.body.measure_memory()).sum::<usize>();
+            }
+        })
     }
 
     /// Frees the prefetched rows, which an idle transaction must not keep.

@@ -7,7 +7,6 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{self, JoinHandle};
 
 use aerodb_sql::{KeyFilter, MemoryLease};
 
@@ -15,7 +14,7 @@ use super::columns::ColumnDecoder;
 use crate::base::packed_keys::PackedKeys;
 use crate::catalog::sql::tables::MappedTable;
 use crate::document::index::EntryRange;
-use crate::query::scan_threads::{ThreadPermit, begin_helper_thread, repeat_panic};
+use crate::query::scan_threads::{HelperThread, ThreadPermit};
 use crate::storage::kv::KvSnapshot;
 use crate::storage::state::record::RecordView;
 use crate::storage::state::{DOC, keys};
@@ -117,10 +116,9 @@ impl PrefetchJob {
     }
 }
 
-/// A helper, which is stopped and joined on drop.
+/// A helper that buffers rows.
 pub(super) struct PrefetchThread {
-    thread: Option<JoinHandle<PrefetchedRows>>,
-    must_stop: Arc<AtomicBool>,
+    thread: HelperThread<PrefetchedRows>,
     /// Reserves query memory for the prefetched rows, so this struct must live as long as they do.
     _lease: MemoryLease,
 }
@@ -130,32 +128,12 @@ impl PrefetchThread {
     pub(super) fn spawn(job: PrefetchJob, permit: ThreadPermit) -> Option<Self> {
         let lease = MemoryLease::default();
         lease.cover(PREFETCHED_BYTES_MAX).ok()?;
-        let must_stop = Arc::new(AtomicBool::new(false));
-        let signal = must_stop.clone();
-        let work = move || {
-            // Release the permit when the thread finishes, so that a paused scan holds none.
-            let _permit = permit;
-            begin_helper_thread();
-            job.read_rows(&signal)
-        };
-        let thread = thread::Builder::new().name("scan".into()).spawn(work).ok()?;
-        Some(Self { thread: Some(thread), must_stop, _lease: lease })
+        let thread = HelperThread::spawn(permit, move |must_stop| job.read_rows(must_stop))?;
+        Some(Self { thread, _lease: lease })
     }
 
     /// Stops the helper and takes the rows that it has read so far. Later calls return `None`.
     pub(super) fn stop(&mut self) -> Option<PrefetchedRows> {
-        let thread = self.thread.take()?;
-        self.must_stop.store(true, Ordering::Relaxed);
-        match thread.join() {
-            Ok(rows) => Some(rows),
-            Err(_) if thread::panicking() => None,
-            Err(panic) => repeat_panic(&*panic),
-        }
-    }
-}
-
-impl Drop for PrefetchThread {
-    fn drop(&mut self) {
-        self.stop();
+        self.thread.stop()
     }
 }

@@ -12,7 +12,7 @@ use super::source::SourceDocument;
 use crate::document::index::{EntryRange, IndexScan};
 use crate::document::json::Value;
 use crate::document::query_error::QueryError;
-use crate::query::scan_threads::{ThreadPermit, begin_helper_thread, repeat_panic};
+use crate::query::scan_threads::ThreadPermit;
 use crate::query::view::StateView;
 use crate::query::view::plan::{IdRangeScan, PlannedAccess};
 use crate::storage::kv::Cf;
@@ -78,8 +78,9 @@ impl QueryRun<'_> {
             })?;
             Ok(vec![state])
         };
-        let (parts, _permit) = self.view.split_scan(self.collection, access)?;
-        let Some((first, others)) = parts.split_first() else { return scan_serially() };
+        let (parts, Some(permit)) = self.view.split_scan(self.collection, access)? else {
+            return scan_serially();
+        };
         // The first failure cancels the other parts, and their resulting errors are ignored.
         let (failure, failed) = (Mutex::new(None), AtomicBool::new(false));
         let fail = |found: PartError| {
@@ -108,26 +109,7 @@ impl QueryRun<'_> {
             }
             None
         };
-        let states: Option<Vec<T>> = std::thread::scope(|scope| {
-            let scan_part = &scan_part;
-            let spawn_helper = |part| {
-                let work = move || {
-                    begin_helper_thread();
-                    scan_part(part)
-                };
-                std::thread::Builder::new().spawn_scoped(scope, work).map_err(|_| part)
-            };
-            let others: Vec<_> = others.iter().map(spawn_helper).collect();
-            let mut states = vec![scan_part(first)];
-            for other in others {
-                states.push(match other {
-                    Ok(thread) => thread.join().unwrap_or_else(|panic| repeat_panic(&*panic)),
-                    // The system refused another thread.
-                    Err(part) => scan_part(part),
-                });
-            }
-            states.into_iter().collect()
-        });
+        let states: Option<Vec<T>> = permit.map_parts(&parts, scan_part).into_iter().collect();
         match (failure.into_inner(), states) {
             (Some(PartError::Error(error)), _) => Err(error),
             (None, Some(states)) => {

@@ -24,11 +24,16 @@ use crate::decide::sql::host::{HostError, OverlayHost};
 use crate::decide::sql::keys::changes::{DocumentChange, DocumentVersion};
 use crate::document::index::CompiledIndex;
 use crate::document::json::Value;
+use crate::query::scan_threads::HelperThread;
 
 /// The approximate memory of an entry of [`ActionState::captured`].
 const CAPTURED_TASK_BYTES: usize = 128;
 /// The number of referencing rows that are read together.
 const PREFETCHED_ROWS: usize = 64;
+/// The number of referencing rows that a helper thread reads ahead at most.
+const WINDOW_ROWS: usize = 64 * PREFETCHED_ROWS;
+/// Fewer rows are not worth a thread.
+const READ_AHEAD_ROWS_MIN: usize = 8 * PREFETCHED_ROWS;
 
 /// New values by field, where `None` is the default.
 type FieldValues = Vec<(TableField, Option<SqlValue>)>;
@@ -90,8 +95,12 @@ struct RunningAction {
     task: KeyTask,
     /// The referencing rows that remain.
     ids: Range<usize>,
-    /// The prefetched rows that precede `ids`.
-    batch: std::vec::IntoIter<String>,
+    /// The rows that precede `ids`.
+    window: std::vec::IntoIter<String>,
+    /// How many rows at the start of `window` are prefetched.
+    prefetched_count: usize,
+    /// Loads the other rows of `window` into the cache.
+    helper: Option<HelperThread<()>>,
     /// Whether the interpreter has received at least one write.
     has_written: bool,
 }
@@ -263,7 +272,9 @@ impl<'h> OverlayHost<'h, '_> {
         let running = Box::new(RunningAction {
             task,
             ids,
-            batch: Vec::new().into_iter(),
+            window: Vec::new().into_iter(),
+            prefetched_count: 0,
+            helper: None,
             has_written: false,
         });
         self.statement.constraints.actions.running = Some(running);
@@ -272,21 +283,30 @@ impl<'h> OverlayHost<'h, '_> {
 
     /// Takes the ID of the next referencing row.
     fn take_referrer(&mut self, running: &mut RunningAction) -> Result<Option<String>, HostError> {
-        if let Some(id) = running.batch.next() {
-            return Ok(Some(id));
+        let collection = running.task.key.referencing.collection();
+        let overlay = &mut *self.writer.overlay;
+        if running.window.as_slice().is_empty() {
+            let mut window: Vec<String> = Vec::new();
+            for at in running.ids.by_ref().take(WINDOW_ROWS) {
+                window.push(self.statement.constraints.actions.ids.read(at)?.clone());
+            }
+            running.helper = None;
+            if window.len() >= READ_AHEAD_ROWS_MIN {
+                // This thread reads the first two batches itself, which gives the helper a lead.
+                let batches = window.chunks(PREFETCHED_ROWS).skip(2);
+                running.helper = overlay.read_ahead(collection, batches);
+            }
+            running.window = window.into_iter();
         }
-        let mut batch: Vec<String> = Vec::new();
-        for at in running.ids.by_ref().take(PREFETCHED_ROWS) {
-            batch.push(self.statement.constraints.actions.ids.read(at)?.clone());
+        if running.prefetched_count == 0 {
+            running.prefetched_count = running.window.len().min(PREFETCHED_ROWS);
+            let batch = &running.window.as_slice()[..running.prefetched_count];
+            if batch.len() > 1 {
+                overlay.prefetch_rows(collection, batch.iter().map(String::as_str).collect())?;
+            }
         }
-        if batch.len() > 1 {
-            let collection = running.task.key.referencing.collection();
-            self.writer
-                .overlay
-                .prefetch_rows(collection, batch.iter().map(String::as_str).collect())?;
-        }
-        running.batch = batch.into_iter();
-        Ok(running.batch.next())
+        running.prefetched_count = running.prefetched_count.saturating_sub(1);
+        Ok(running.window.next())
     }
 
     /// The next write of the running action.

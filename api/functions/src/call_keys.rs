@@ -9,6 +9,9 @@
 //! - With a real service key: an invocation token hides that key from the function. The token is
 //!   also the temporary service key, and has the client's identity.
 //! - In any other way: the temporary key is random, and has the node's service identity.
+//!
+//! If top-level code has read a random key into a memory image, the invocations that start from
+//! that image share it (`startup.rs`). Only their own gateway resolves it.
 
 use std::sync::Arc;
 
@@ -19,12 +22,46 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
+use super::database_socket::generate_database_host;
 use super::operator_credentials::ServiceToken;
 use aerodb_api_core::caller::{Identity, InvocationGrant, InvocationToken};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
 pub(super) const API_KEY: &str = "apikey";
+
+/// The random values by which an invocation's gateway recognizes its requests.
+#[derive(Clone)]
+pub(super) struct GatewaySecrets {
+    anonymous: String,
+    service: String,
+    pub(super) database_host: String,
+}
+
+impl GatewaySecrets {
+    pub(super) fn generate() -> Self {
+        Self {
+            anonymous: generate_key("anon"),
+            service: generate_key("service"),
+            database_host: generate_database_host(),
+        }
+    }
+
+    pub(super) fn list(&self) -> [&str; 3] {
+        [&self.anonymous, &self.service, &self.database_host]
+    }
+
+    /// Keeps the secrets that `is_kept` selects, and replaces the others.
+    pub(super) fn renew_except(&self, is_kept: impl Fn(&str) -> bool) -> Self {
+        let choose = |old: &String, new| if is_kept(old) { old.clone() } else { new };
+        let new = Self::generate();
+        Self {
+            anonymous: choose(&self.anonymous, new.anonymous),
+            service: choose(&self.service, new.service),
+            database_host: choose(&self.database_host, new.database_host),
+        }
+    }
+}
 
 /// The keys of one invocation.
 pub(super) struct CallKeys {
@@ -61,11 +98,16 @@ fn generate_key(role: &str) -> String {
 impl CallKeys {
     /// Creates the keys. Reusing `caller_token` lets a function authenticate its client by
     /// comparing the `Authorization` header with `SUPABASE_SERVICE_ROLE_KEY`.
-    pub(super) fn new(caller_token: Option<&ServiceToken>, by_developer: bool) -> Self {
+    pub(super) fn new(
+        secrets: &GatewaySecrets,
+        caller_token: Option<&ServiceToken>,
+        by_developer: bool,
+    ) -> Self {
         Self {
-            anonymous: generate_key("anon"),
+            anonymous: secrets.anonymous.clone(),
             service: caller_token
-                .map_or_else(|| generate_key("service"), |it| it.token.as_str().to_owned()),
+                .map_or(secrets.service.as_str(), |it| it.token.as_str())
+                .to_owned(),
             service_caller: caller_token.map(|it| it.caller.clone()),
             by_developer,
         }

@@ -62,15 +62,18 @@ pub(super) fn is_database_host(host: &str) -> bool {
     host.ends_with(HOST_SUFFIX)
 }
 
-impl DatabaseSockets {
-    pub(super) fn new() -> Self {
-        let host = format!("{:032x}{HOST_SUFFIX}", rand::random::<u128>());
-        Self { host, connections: Mutex::default() }
-    }
+pub(super) fn generate_database_host() -> String {
+    format!("{:032x}{HOST_SUFFIX}", rand::random::<u128>())
+}
 
-    /// The value of `SUPABASE_DB_URL`. Some drivers require a password, which is not checked.
-    pub(super) fn url(&self) -> String {
-        format!("postgresql://postgres:unused@{}:5432/postgres?sslmode=disable", self.host)
+/// The value of `SUPABASE_DB_URL`. Some drivers require a password, which is not checked.
+pub(super) fn format_database_url(host: &str) -> String {
+    format!("postgresql://postgres:unused@{host}:5432/postgres?sslmode=disable")
+}
+
+impl DatabaseSockets {
+    pub(super) fn new(host: String) -> Self {
+        Self { host, connections: Mutex::default() }
     }
 
     pub(super) fn check_host(&self, host: &str) -> Result<(), Problem> {

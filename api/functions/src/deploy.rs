@@ -1,11 +1,12 @@
 //! `PUT /admin/functions/{name}`: a new version.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_file_formats::require_utf8;
 use aerodb_raft::ReadConsistency;
-use aerodb_wasm::{FunctionCall, Limits, SendError};
+use aerodb_wasm::{BoxedBody, FunctionCall, Limits, PendingResponse, RequestSender, SendFailure};
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
@@ -19,7 +20,7 @@ use tokio::time::timeout;
 use utoipa::ToSchema;
 
 use super::content;
-use super::node::{FunctionHost, load_everywhere};
+use super::node::{FunctionHost, load_everywhere, name_source};
 use super::outbound::read_whole_body;
 use super::record::{
     FUNCTIONS_MAX, FunctionDocument, FunctionKind, FunctionVersion, all, check_name, function_in,
@@ -223,21 +224,22 @@ async fn check_source(state: &ApiState, name: &str, source: &Bytes) -> Result<()
         Problem::new(Code::InvalidUtf8, format!("cannot read the function's source code: {cause}"))
     })?;
     let node = FunctionHost::of(state);
-    let engine = node.javascript(state).await?;
-    let env = [("SOURCE", source), ("FILE", &format!("{name}.js")), ("CHECK", "1")];
+    let engine = node.javascript(state).await?.checking(name_source(name, source.into()));
     let request =
         http::Request::post("http://aerodb.internal/").body(aerodb_wasm::body(Body::empty()));
-    let threads = node.runtime(state)?.threads();
+    let runtime = node.runtime(state)?;
+    let threads = runtime.threads();
     let id = RequestId(panics::request_id().unwrap_or_default().into());
     let call = FunctionCall {
         request: request.map_err(Problem::internal)?,
-        env: env.map(|(name, value)| (format!("AERODB_FUNCTION_{name}"), value.to_owned())).into(),
+        env: BTreeMap::new(),
+        caller: runtime.create_share(),
         limits: Limits {
             cpu_ms_max: 10_000,
             wall_ms_max: 60_000,
             memory_bytes_max: 512 << 20,
             response_bytes_max: 1 << 20,
-            requests_max: 0,
+            requests_max: 100,
         },
         printed: Arc::new(|_, _| {}),
         outgoing: Arc::new(NoNetwork),
@@ -263,14 +265,9 @@ async fn check_source(state: &ApiState, name: &str, source: &Bytes) -> Result<()
 /// Network that denies all requests, for source that is only parsed.
 struct NoNetwork;
 
-impl aerodb_wasm::RequestSender for NoNetwork {
-    fn send(
-        &self,
-        _: http::Request<aerodb_wasm::BoxedBody>,
-    ) -> futures::future::BoxFuture<
-        'static,
-        Result<http::Response<aerodb_wasm::BoxedBody>, SendError>,
-    > {
-        async { Err(SendError::HttpRequestDenied) }.boxed()
+impl RequestSender for NoNetwork {
+    fn send(&self, _: http::Request<BoxedBody>) -> PendingResponse {
+        let message = "requests are not sent while a function is deployed".to_owned();
+        async { Err(SendFailure::other(message)) }.boxed()
     }
 }

@@ -147,7 +147,7 @@ async fn answers_preflights(
     function: &FunctionDocument,
 ) -> Result<bool, Problem> {
     let ready = FunctionHost::of(state).prepare(state, function.active()?).await?;
-    Ok(ready.source.is_some_and(|source| compares_with_options(&source)))
+    Ok(ready.source().is_some_and(|source| compares_with_options(source)))
 }
 
 /// Whether source compares a text with `OPTIONS`, as in `request.method === "OPTIONS"`. Libraries

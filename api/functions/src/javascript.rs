@@ -2,9 +2,8 @@
 //! compiled of it: the first function answers at once.
 
 use std::io::Read;
-use std::sync::OnceLock;
 
-use aerodb_wasm::{FunctionRuntime, LoadError, LoadedFunction};
+use aerodb_wasm::{FunctionRuntime, LoadError, ScriptEngine};
 use bytes::Bytes;
 use flate2::read::GzDecoder;
 use rust_embed::{Embed, EmbeddedFile};
@@ -24,22 +23,17 @@ const COMPILED: &str = "engine.cwasm.gz";
 
 /// The id of the component among the loaded ones.
 pub(super) fn engine_id() -> Result<String, Problem> {
-    // Every invocation needs it.
-    static ID: OnceLock<String> = OnceLock::new();
-    if let Some(id) = ID.get() {
-        return Ok(id.clone());
-    }
     let built = BuiltFiles::get(ENGINE).ok_or_else(|| {
         let detail = "this binary was built without the JavaScript engine: run deploy/functions and \
             rebuild, or deploy a WebAssembly component";
         Problem::new(Code::InvalidFunction, detail)
     })?;
     let digest = hex::encode(built.metadata.sha256_hash());
-    Ok(ID.get_or_init(|| format!("javascript-{}", &digest[..32])).clone())
+    Ok(format!("javascript-{}", &digest[..32]))
 }
 
 /// Loads it, as `id`.
-pub(super) async fn load(runtime: &FunctionRuntime, id: &str) -> Result<LoadedFunction, LoadError> {
+pub(super) async fn load(runtime: &FunctionRuntime, id: &str) -> Result<ScriptEngine, LoadError> {
     if let Some(compiled) = BuiltFiles::get(COMPILED) {
         runtime.install(id, unpacked(Some(compiled))).await?;
     }
@@ -70,7 +64,7 @@ mod tests {
     async fn javascript_engine_comes_compiled() {
         let dir = std::env::temp_dir().join(format!("aerodb-javascript-{}", std::process::id()));
         let compiler = Compiler::Process(PathBuf::from("/nonexistent"), Vec::new());
-        let options = Options { dir: dir.clone(), compiler, threads: 1, memory_bytes_max: 1 << 20 };
+        let options = Options { dir: dir.clone(), compiler, threads: 1, memory_bytes_max: 2 << 20 };
         let runtime = FunctionRuntime::start(options).unwrap();
         let loaded = load(&runtime, &engine_id().unwrap()).await;
         std::fs::remove_dir_all(&dir).unwrap();

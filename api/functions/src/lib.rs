@@ -28,6 +28,7 @@
 #![allow(clippy::disallowed_methods)]
 
 mod activity;
+mod admission;
 mod async_limit;
 pub mod auth_hooks;
 mod call_keys;
@@ -65,6 +66,7 @@ mod run;
 mod secrets;
 mod source_map;
 mod sql_requests;
+mod startup;
 mod trigger_filter;
 mod trigger_handover;
 mod trigger_renames;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_raft::ReadConsistency;
-use aerodb_wasm::{FunctionRuntime, LoadError, LoadedFunction as Loaded};
+use aerodb_wasm::{FunctionRuntime, LoadError, LoadedFunction, ScriptEngine, ScriptSource};
 use axum::extract::Request;
 use axum::response::Response;
 use bytes::Bytes;
@@ -19,11 +19,15 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::activity::{ActivityLog, CallTotals, Invocation, LogLine};
+use super::admission::RunningCalls;
 use super::images::ImageCache;
 use super::metrics::Metrics;
 use super::parsed_functions::ParsedFunctions;
 use super::receiver::ReceiverRegistry;
-use super::record::{FunctionDocument, FunctionKind, FunctionVersion, all};
+use super::record::{
+    FUNCTIONS_MAX, FunctionDocument, FunctionKind, FunctionVersion, all, function_in,
+};
+use super::startup::build_images_ahead;
 use super::{content, javascript, watch};
 use aerodb_api_core::caller::serve_token_lookups;
 use aerodb_api_core::state::ApiState;
@@ -31,9 +35,6 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::outgoing::OutgoingClient;
 use aerodb_api_http::panics;
 
-/// Calls that run at once on a node. They are not counted among the node's requests, which they
-/// make themselves.
-const CALLS_RUNNING_MAX: u64 = 100;
 /// Sources that are kept in memory.
 const SOURCES_MAX: usize = 256;
 /// The messages of this service.
@@ -52,8 +53,10 @@ pub type LocalApi = Arc<dyn Fn(Request) -> BoxFuture<'static, Response> + Send +
 pub(super) struct FunctionHost {
     serving: Mutex<Option<HostServices>>,
     runtime: Mutex<Option<FunctionRuntime>>,
-    /// Calls under way, by function.
-    running: Arc<Mutex<HashMap<String, u64>>>,
+    /// They are not counted among the node's requests, because they make requests themselves.
+    pub(super) running: RunningCalls,
+    /// The client of each function, which shares its connections with no other.
+    clients: Mutex<HashMap<String, OutgoingClient>>,
     sources: Mutex<HashMap<String, Arc<str>>>,
     pub(super) images: ImageCache,
     pub(super) parsed: ParsedFunctions,
@@ -70,31 +73,31 @@ pub(super) struct HostServices {
     pub(super) outgoing: OutgoingClient,
 }
 
-/// A place among the calls under way.
-pub(super) struct CallPermit {
-    running: Arc<Mutex<HashMap<String, u64>>>,
-    name: String,
+/// A version that can be called.
+pub(super) struct ReadyVersion {
+    pub(super) code: FunctionCode,
+    /// It had to be loaded first.
+    pub(super) cold: bool,
 }
 
-impl Drop for CallPermit {
-    fn drop(&mut self) {
-        let mut running = self.running.lock();
-        if let Some(count) = running.get_mut(&self.name) {
-            *count -= 1;
-            if *count == 0 {
-                running.remove(&self.name);
-            }
+pub(super) enum FunctionCode {
+    Component(LoadedFunction),
+    Script(ScriptEngine, Arc<str>),
+}
+
+impl ReadyVersion {
+    /// The source of JavaScript.
+    pub(super) fn source(&self) -> Option<&Arc<str>> {
+        match &self.code {
+            FunctionCode::Component(_) => None,
+            FunctionCode::Script(_, source) => Some(source),
         }
     }
 }
 
-/// A version that can be called.
-pub(super) struct ReadyVersion {
-    pub(super) function: Loaded,
-    /// Of JavaScript.
-    pub(super) source: Option<Arc<str>>,
-    /// It had to be loaded first.
-    pub(super) cold: bool,
+/// The source of the function `name`, as the engine takes it.
+pub(super) fn name_source(name: &str, code: Arc<str>) -> ScriptSource {
+    ScriptSource { code, file_name: format!("{name}.js") }
 }
 
 /// Has this node call functions, which reach its API through `api`.
@@ -156,30 +159,18 @@ impl FunctionHost {
         Ok(runtime.insert(started).clone())
     }
 
-    /// A place for a call of the function.
-    pub(super) fn admit(&self, function: &FunctionDocument) -> Result<CallPermit, Problem> {
-        let mut running = self.running.lock();
-        let all: u64 = running.values().sum();
-        let own = running.entry(function.name.clone()).or_default();
-        let own_max = function.settings.limits.calls_running_max();
-        let refusal = match (*own >= own_max, all >= CALLS_RUNNING_MAX) {
-            (true, _) => format!(
-                "function {:?} has reached calls_running_max ({own_max}) concurrent \
-                 invocations on this node",
-                function.name
-            ),
-            (_, true) => format!(
-                "this node has reached its limit of {CALLS_RUNNING_MAX} concurrent invocations"
-            ),
-            _ => {
-                *own += 1;
-                return Ok(CallPermit {
-                    running: self.running.clone(),
-                    name: function.name.clone(),
-                });
-            }
-        };
-        Err(Problem::new(Code::Overloaded, refusal))
+    /// How the function `name` reaches this node and others.
+    pub(super) fn serving_function(&self, name: &str) -> Result<HostServices, Problem> {
+        let mut serving = self.serving()?;
+        let mut clients = self.clients.lock();
+        // Only deleted functions make the map this large.
+        if clients.len() > FUNCTIONS_MAX {
+            clients.clear();
+        }
+        let own =
+            clients.entry(name.to_owned()).or_insert_with(|| serving.outgoing.with_own_pool());
+        serving.outgoing = own.clone();
+        Ok(serving)
     }
 
     /// Makes `version` ready. It continues if the caller gives up.
@@ -188,44 +179,50 @@ impl FunctionHost {
         state: &ApiState,
         version: &FunctionVersion,
     ) -> Result<ReadyVersion, Problem> {
-        let source = match version.kind {
-            FunctionKind::Component => None,
-            FunctionKind::Javascript => Some(self.source(state, version).await?),
-        };
         let runtime = self.runtime(state)?;
-        let id = match version.kind {
-            FunctionKind::Component => version.digest.clone(),
-            FunctionKind::Javascript => javascript::engine_id()?,
-        };
-        if let Some(function) = runtime.loaded(&id) {
-            return Ok(ReadyVersion { function, source, cold: false });
+        if version.kind == FunctionKind::Javascript {
+            let source = self.source(state, version).await?;
+            let cold = runtime.loaded_engine().is_none();
+            let engine = self.javascript(state).await?;
+            return Ok(ReadyVersion { code: FunctionCode::Script(engine, source), cold });
+        }
+        if let Some(function) = runtime.loaded(&version.digest) {
+            return Ok(ReadyVersion { code: FunctionCode::Component(function), cold: false });
         }
         let (state, version) = (state.clone(), version.clone());
         let loading = panics::spawn(async move {
-            if version.kind == FunctionKind::Javascript {
-                return javascript::load(&runtime, &id).await;
-            }
             let component = async {
                 read(&state, &version).await.map_err(|problem| {
                     LoadError::Missing(problem.cause().unwrap_or(problem.detail()).to_owned())
                 })
             };
-            runtime.load(&id, component).await
+            runtime.load(&version.digest, component).await
         });
         let function = loading.await.map_err(Problem::from_join_error)?.map_err(not_loaded)?;
-        Ok(ReadyVersion { function, source, cold: true })
+        Ok(ReadyVersion { code: FunctionCode::Component(function), cold: true })
     }
 
-    /// Makes a version that is being deployed ready, including its image.
+    /// Makes a version of `function` ready before it is called, including its images.
     async fn preload(
+        &self,
+        state: &ApiState,
+        function: &FunctionDocument,
+        version: &FunctionVersion,
+    ) -> Result<(), Problem> {
+        let ready = self.prepare(state, version).await?;
+        build_images_ahead(state, function, version, &ready).await
+    }
+
+    /// Preloads a version that is being deployed. Its function may not exist yet.
+    async fn preload_deployed(
         &self,
         state: &ApiState,
         name: &str,
         version: &FunctionVersion,
     ) -> Result<(), Problem> {
-        let (ready, runtime) = (self.prepare(state, version).await?, self.runtime(state)?);
-        self.images.build_ahead(&runtime, name, &version.digest, &ready).await;
-        Ok(())
+        let new = || FunctionDocument { name: name.to_owned(), ..FunctionDocument::default() };
+        let function = function_in(&*state.local()?, name)?.unwrap_or_else(new);
+        self.preload(state, &function, version).await
     }
 
     /// Makes a component ready that is not stored yet, and so finds out whether it can be a
@@ -242,8 +239,12 @@ impl FunctionHost {
     }
 
     /// The component that runs JavaScript source.
-    pub(super) async fn javascript(&self, state: &ApiState) -> Result<Loaded, Problem> {
-        let (runtime, id) = (self.runtime(state)?, javascript::engine_id()?);
+    pub(super) async fn javascript(&self, state: &ApiState) -> Result<ScriptEngine, Problem> {
+        let runtime = self.runtime(state)?;
+        if let Some(engine) = runtime.loaded_engine() {
+            return Ok(engine);
+        }
+        let id = javascript::engine_id()?;
         let loading = panics::spawn(async move { javascript::load(&runtime, &id).await });
         loading.await.map_err(Problem::from_join_error)?.map_err(not_loaded)
     }
@@ -287,7 +288,7 @@ pub(super) async fn read(state: &ApiState, version: &FunctionVersion) -> Result<
     state.fetching(move || Ok(content::read(&fresh, &wanted))).await?
 }
 
-/// Loads what this node has not compiled yet, after it has joined or was upgraded.
+/// Prepares all functions after a start, so that their first invocations need not wait.
 async fn load_all(state: ApiState) {
     let fresh = loop {
         match state.fresh(ReadConsistency::Linearizable).await {
@@ -299,7 +300,13 @@ async fn load_all(state: ApiState) {
     };
     for function in all(&fresh.view).unwrap_or_default() {
         let Ok(version) = function.active() else { continue };
-        if let Err(problem) = FunctionHost::of(&state).prepare(&state, version).await {
+        let host = FunctionHost::of(&state);
+        let loaded = if host.images.is_full() {
+            host.prepare(&state, version).await.map(drop)
+        } else {
+            host.preload(&state, &function, version).await
+        };
+        if let Err(problem) = loaded {
             let (code, cause) =
                 (problem.code().name(), problem.cause().unwrap_or(problem.detail()));
             tracing::warn!(function = function.name, code, cause, "failed to load a function");
@@ -357,7 +364,7 @@ async fn answer(state: &ApiState, question: FunctionQuery) -> FunctionReply {
     let node = FunctionHost::of(state);
     match question {
         FunctionQuery::Load { version, function } => {
-            if let Err(problem) = node.preload(state, &function, &version).await {
+            if let Err(problem) = node.preload_deployed(state, &function, &version).await {
                 let cause = problem.cause().unwrap_or(problem.detail());
                 tracing::warn!(
                     code = problem.code().name(),

@@ -184,7 +184,7 @@ impl ReplacedCredentials {
 }
 
 /// The strings of a request that may contain a credential.
-fn request_texts(request: &Parts) -> Vec<String> {
+pub(super) fn request_texts(request: &Parts) -> Vec<String> {
     let headers = request.headers.values();
     let mut texts: Vec<String> =
         headers.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).collect();
@@ -227,6 +227,15 @@ fn filter_suspects<'a>(
         }
     }
     Ok(suspects)
+}
+
+/// Whether [`ReplacedCredentials::find`] may replace the value of a variable.
+pub(super) fn variable_may_be_credential(
+    state: &ApiState,
+    view: &StateView,
+    value: &str,
+) -> Result<bool, Problem> {
+    Ok(!filter_suspects(state, view, whole_candidates(value).collect())?.is_empty())
 }
 
 /// Whether `text` is an operator's credential or an invocation token, as far as `view` tells, or

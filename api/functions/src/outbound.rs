@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use aerodb_wasm::{BoxError, BoxedBody, RequestSender, SendError};
+use aerodb_wasm::{BoxError, BoxedBody, PendingResponse, RequestSender, SendError, SendFailure};
 use axum::body::HttpBody;
 use axum::extract::Request as Incoming;
 use axum::response::IntoResponse;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
-use http::{Method, Request, Response, Uri};
+use http::header::ACCEPT_ENCODING;
+use http::{Method, Request, Uri};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::activity::CallJournal;
@@ -38,13 +39,11 @@ pub(super) struct OutboundGateway {
 
 impl OutboundGateway {
     /// Sends a request to `target` in this node's API.
-    fn inside(
-        &self,
-        request: Request<BoxedBody>,
-        target: Uri,
-    ) -> BoxFuture<'static, Result<Response<BoxedBody>, SendError>> {
+    fn inside(&self, request: Request<BoxedBody>, target: Uri) -> PendingResponse {
         let (mut parts, body) = request.into_parts();
         let taken = self.keys.take(&mut parts.headers);
+        // Compression saves nothing within the process.
+        parts.headers.remove(ACCEPT_ENCODING);
         parts.extensions.insert(CallDepth(self.depth.0 + 1));
         parts.extensions.insert(CallingFunction {
             name: self.journal.begun.function.as_str().into(),
@@ -81,15 +80,13 @@ impl OutboundGateway {
         Ok(ready(response).boxed())
     }
 
-    fn outside(
-        &self,
-        request: Request<BoxedBody>,
-    ) -> BoxFuture<'static, Result<Response<BoxedBody>, SendError>> {
+    fn outside(&self, request: Request<BoxedBody>) -> PendingResponse {
         let host = request.uri().host().unwrap_or_default().to_ascii_lowercase();
         if self.allowed_hosts.as_ref().is_some_and(|allowed| !is_allowed(allowed, &host)) {
-            self.journal
-                .note(format!("a request to {host} was blocked: the host is not in allowed_hosts"));
-            return async { Err(SendError::HttpRequestDenied) }.boxed();
+            let message =
+                format!("a request to {host} was blocked: the host is not in allowed_hosts");
+            self.journal.note(message.clone());
+            return ready(Err(SendFailure { code: SendError::HttpRequestDenied, message })).boxed();
         }
         let (outgoing, journal) = (self.serving.outgoing.clone(), self.journal.clone());
         // The engine polls what is returned here on a task that knows no request.
@@ -97,23 +94,18 @@ impl OutboundGateway {
             match outgoing.send(request).await {
                 Ok(answer) => Ok(answer.map(aerodb_wasm::body)),
                 Err(error) => {
-                    journal.note(format!("a request to {host} failed: {error}"));
-                    Err(as_seen(error))
+                    let message = format!("a request to {host} failed: {error}");
+                    journal.note(message.clone());
+                    Err(SendFailure { code: as_seen(error), message })
                 }
             }
         }));
-        async move {
-            sending.await.map_err(|error| SendError::InternalError(Some(error.to_string())))?
-        }
-        .boxed()
+        async move { sending.await.map_err(|error| SendFailure::other(error.to_string()))? }.boxed()
     }
 }
 
 impl RequestSender for OutboundGateway {
-    fn send(
-        &self,
-        request: Request<BoxedBody>,
-    ) -> BoxFuture<'static, Result<Response<BoxedBody>, SendError>> {
+    fn send(&self, request: Request<BoxedBody>) -> PendingResponse {
         if request.uri().host().is_some_and(is_database_host) {
             let responding = self.serve_socket(request).unwrap_or_else(|problem| {
                 // This response passes no middleware that would render the problem.

@@ -13,6 +13,7 @@ use aerodb_wasm::Limits;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::admission::CALLS_RUNNING_MAX;
 use super::node::FunctionHost;
 use super::triggers::Trigger;
 use aerodb_api_core::access::TypedCollection;
@@ -150,7 +151,7 @@ impl FunctionSettings {
 #[serde(deny_unknown_fields)]
 #[schema(as = FunctionLimits)]
 pub(crate) struct LimitOverrides {
-    /// CPU time per invocation in milliseconds. Defaults to 2,000.
+    /// CPU time per invocation in milliseconds. Defaults to 20,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) cpu_ms_max: Option<u64>,
     /// Wall-clock time per invocation in milliseconds. Defaults to 150,000.
@@ -165,23 +166,23 @@ pub(crate) struct LimitOverrides {
     /// Log output per invocation; the rest is truncated. Defaults to 256 KiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) log_bytes_max: Option<u64>,
-    /// Outgoing requests per invocation. Defaults to 100.
+    /// Outgoing requests per invocation. Defaults to 1,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) requests_max: Option<u64>,
-    /// Concurrent invocations per node. Defaults to 50.
+    /// Concurrent invocations per node. Defaults to 1,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) calls_running_max: Option<u64>,
 }
 
 /// A limit's name, its default, and how high it can be set.
 type LimitBounds = (&'static str, u64, u64);
-const CPU_MS: LimitBounds = ("cpu_ms_max", 2_000, 60_000);
+const CPU_MS: LimitBounds = ("cpu_ms_max", 20_000, 60_000);
 const WALL_MS: LimitBounds = ("wall_ms_max", 150_000, 900_000);
 const MEMORY_BYTES: LimitBounds = ("memory_bytes_max", 256 << 20, 1 << 30);
 const RESPONSE_BYTES: LimitBounds = ("response_bytes_max", 64 << 20, 1 << 30);
 const LOG_BYTES: LimitBounds = ("log_bytes_max", 256 << 10, 1 << 20);
-const REQUESTS: LimitBounds = ("requests_max", 100, 10_000);
-const CALLS_RUNNING: LimitBounds = ("calls_running_max", 50, 100);
+const REQUESTS: LimitBounds = ("requests_max", 1_000, 10_000);
+const CALLS_RUNNING: LimitBounds = ("calls_running_max", 1_000, CALLS_RUNNING_MAX as u64);
 
 impl LimitOverrides {
     fn all(&self) -> [(Option<u64>, LimitBounds); 7] {

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use aerodb_wasm::{CallFailure, CallReport, FunctionCall, ImageStage, Limit};
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::response::Response;
 use http::{HeaderValue, StatusCode, Uri, header};
@@ -13,22 +13,20 @@ use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::activity::{CallJournal, Invocation};
-use super::call_keys::CallKeys;
 use super::database_socket::DatabaseSockets;
 use super::node::FunctionHost;
 use super::operator_credentials::ReplacedCredentials;
 use super::outbound::OutboundGateway;
-use super::own_url::OwnUrl;
 use super::record::FunctionDocument;
 use super::redaction::header_secrets;
-use super::secrets::merge_variables;
 use super::source_map::FrameMapper;
-use super::variables::variables;
+use super::startup::{CallStart, FunctionEnvironment};
 use aerodb_api_core::state::ApiState;
+use aerodb_api_http::budget::current_caller;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::panics;
 use aerodb_api_http::request_id::RequestId;
-use aerodb_api_http::response::unbuffered;
+use aerodb_api_http::response::{endless, unbuffered};
 
 /// How deep functions may call each other.
 const DEPTH_MAX: u8 = 8;
@@ -56,7 +54,11 @@ pub(super) async fn run(
     }
     let (node, version, settings) =
         (FunctionHost::of(state), function.active()?, &function.settings);
-    let turn = node.admit(function)?;
+    let runtime = node.runtime(state)?;
+    let calls_max = settings.limits.calls_running_max();
+    let turn = node
+        .running
+        .admit(&function.name, calls_max, current_caller(), || runtime.create_share())?;
     let began = Instant::now();
     let ready = node.prepare(state, version).await?;
     if ready.cold {
@@ -64,14 +66,13 @@ pub(super) async fn run(
     }
     let (mut parts, body) = request.into_parts();
     let (by_developer, limits) = (version.by_developer, settings.limits.of_call());
-    let runtime = node.runtime(state)?;
-    let image = node.images.image_for_call(&runtime, &function.name, &version.digest, &ready);
-    let image = image.filter(|image| image.fits(&limits));
-    let configured = merge_variables(&*state.local()?, settings)?;
+    let environment = FunctionEnvironment::read(state, function, version)?;
+    let configured = &environment.configured;
     let replaced =
-        ReplacedCredentials::find(state, &parts, &configured, by_developer, limits.wall_ms_max)
+        ReplacedCredentials::find(state, &parts, configured, by_developer, limits.wall_ms_max)
             .await?;
     replaced.replace_in_request(&mut parts)?;
+    let start = environment.choose_start(&ready, &parts, &replaced, &limits)?;
     let request = Request::from_parts(parts, body);
     let secrets = configured.values().chain(replaced.secrets()).cloned();
     let request_id = panics::contained_panic().and_then(|contained| contained.request_id);
@@ -91,36 +92,28 @@ pub(super) async fn run(
             cpu_ms: 0.0,
             memory_bytes: 0,
             cold: ready.cold,
-            image: image.as_ref().map(|image| stage_name(image.stage).to_owned()),
+            image: start.stage.map(|stage| stage_name(stage).to_owned()),
         },
         secrets: secrets.chain(header_secrets(request.headers())).collect(),
         log_bytes_max: settings.limits.log_bytes_max(),
         printed_bytes: AtomicU64::new(0),
-        frames: FrameMapper::new(&function.name, ready.source.clone()),
+        frames: FrameMapper::new(&function.name, ready.source().cloned()),
     });
-    let keys = CallKeys::new(replaced.find_service_token(request.headers()), by_developer);
-    let own_url = OwnUrl::read(&*state.local()?)?;
-    let sockets = DatabaseSockets::new();
-    let mut env = variables(state, function, &keys, request.headers(), &own_url, &sockets);
-    env.extend(configured.into_iter().map(|(name, value)| (name, replaced.replace_in(&value))));
-    if let (Some(source), None) = (&ready.source, &image) {
-        env.push(("AERODB_FUNCTION_SOURCE".to_owned(), source.to_string()));
-        env.push(("AERODB_FUNCTION_FILE".to_owned(), format!("{}.js", function.name)));
-    }
-    let loaded = image.map_or(ready.function, |image| image.function);
+    let CallStart { function: loaded, identity, .. } = start;
     let printer = journal.clone();
     let (id, threads) = (RequestId(request_id.as_str().into()), runtime.threads());
     let call = FunctionCall {
         request: request.map(aerodb_wasm::body),
-        env,
+        env: identity.variables,
+        caller: turn.share.clone(),
         limits,
         printed: Arc::new(move |stream, text| printer.print(stream, text)),
         outgoing: Arc::new(OutboundGateway {
             state: state.clone(),
-            serving: node.serving()?,
-            keys: Arc::new(keys),
-            own_url,
-            sockets,
+            serving: node.serving_function(&function.name)?,
+            keys: Arc::new(identity.keys),
+            own_url: environment.own_url,
+            sockets: DatabaseSockets::new(identity.database_host),
             depth,
             allowed_hosts: settings.allowed_hosts.clone(),
             journal: journal.clone(),
@@ -183,8 +176,12 @@ fn failed(name: &str, report: &CallReport) -> Problem {
 /// The answer of a function as it leaves this node. It shares its origin with the dashboard, where
 /// browsers keep keys: scripts of its pages run, and reach nothing there.
 fn dressed(answer: Response) -> Response {
-    let mut answer = unbuffered(answer);
-    let has_content = !matches!(answer.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
+    let kind = answer.headers().get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
+    // Such a stream can be silent for long, so no failed write reveals that its client has left.
+    let has_events = kind.is_some_and(|kind| kind.starts_with(b"text/event-stream"));
+    let mut answer = if has_events { endless(answer) } else { unbuffered(answer) };
+    let has_content = !matches!(answer.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
+        && answer.body().size_hint().exact() != Some(0);
     let headers = answer.headers_mut();
     if has_content && !headers.contains_key(header::CONTENT_TYPE) {
         // As Supabase does. Browsers would take it for a page if it looked like one.

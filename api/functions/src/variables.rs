@@ -1,12 +1,14 @@
 //! The variables that a function finds beside its own. They have the names of Supabase's.
 
+use std::collections::BTreeMap;
+
 use aerodb_api_core::request::authenticate;
 use aerodb_api_core::state::ApiState;
 use http::HeaderMap;
 use serde_json::json;
 
 use super::call_keys::{API_KEY, CallKeys};
-use super::database_socket::DatabaseSockets;
+use super::database_socket::format_database_url;
 use super::own_url::OwnUrl;
 use super::record::FunctionDocument;
 
@@ -24,8 +26,8 @@ pub(super) fn variables(
     keys: &CallKeys,
     headers: &HeaderMap,
     own_url: &OwnUrl,
-    sockets: &DatabaseSockets,
-) -> Vec<(String, String)> {
+    database_host: &str,
+) -> BTreeMap<String, String> {
     let known = known_keys(state, keys, headers);
     // A call does not wait for the leader: without signing keys there are no tokens to verify.
     let signing = state.known_token_keys().ok().flatten();
@@ -33,7 +35,7 @@ pub(super) fn variables(
         .map_or_else(|| r#"{"keys":[]}"#.to_owned(), |keys| keys.published_text().to_owned());
     let ours = [
         ("SUPABASE_URL", own_url.base()),
-        ("SUPABASE_DB_URL", sockets.url()),
+        ("SUPABASE_DB_URL", format_database_url(database_host)),
         ("SUPABASE_ANON_KEY", keys.anonymous.clone()),
         ("SUPABASE_SERVICE_ROLE_KEY", keys.service.clone()),
         ("SUPABASE_PUBLISHABLE_KEYS", json!({ "default": known.publishable }).to_string()),

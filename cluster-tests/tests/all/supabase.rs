@@ -162,6 +162,13 @@ async fn edge_functions_run_with_their_packages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn javascript_runtime_behaves_as_node_does() {
+    let args = vec!["--private-networks=127.0.0.0/8".to_owned()];
+    let options = Options { proxy: false, args, ..Options::default() };
+    run_at(&Cluster::start(1, options).await.unwrap(), &["javascript_runtime.cjs"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn functions_get_the_package_versions_that_they_name() {
     run_at(&Cluster::start(1, Options::unproxied()).await.unwrap(), &["package_versions.cjs"])
         .await;

@@ -5512,12 +5512,12 @@ export interface components {
         FunctionLimits: {
             /**
              * Format: int64
-             * @description Concurrent invocations per node. Defaults to 50.
+             * @description Concurrent invocations per node. Defaults to 1,000.
              */
             calls_running_max?: number | null;
             /**
              * Format: int64
-             * @description CPU time per invocation in milliseconds. Defaults to 2,000.
+             * @description CPU time per invocation in milliseconds. Defaults to 20,000.
              */
             cpu_ms_max?: number | null;
             /**
@@ -5532,7 +5532,7 @@ export interface components {
             memory_bytes_max?: number | null;
             /**
              * Format: int64
-             * @description Outgoing requests per invocation. Defaults to 100.
+             * @description Outgoing requests per invocation. Defaults to 1,000.
              */
             requests_max?: number | null;
             /**

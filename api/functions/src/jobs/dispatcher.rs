@@ -25,8 +25,8 @@ use super::attempt::{StartedJob, invoke_target};
 use super::metrics::JobMetrics;
 use super::{build_pending_query, measure_queue};
 
-/// Concurrent first attempts per node. With the outbox's retries, they stay below a function's
-/// default `calls_running_max`. A crash delays at most these jobs, until their leases expire.
+/// Concurrent first attempts per node. A crash delays at most these jobs, until their leases
+/// expire.
 const RUNNING_MAX: usize = 32;
 /// The approximate size of the jobs that one write starts.
 const BATCH_BYTES_MAX: usize = 256 << 10;

@@ -5,13 +5,15 @@
 //! answer of the name server decides nothing. Redirects are not followed here; following one is
 //! another request, which is checked as well.
 
+mod idle_connections;
+
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use axum::body::HttpBody;
+use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -29,6 +31,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::address::IpNetwork;
 use crate::panics;
+use idle_connections::{ConnectionOrigin, IdleConnections};
 
 /// How long it may take until a connection is there, of all steps together.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
@@ -61,8 +64,12 @@ impl OutgoingNetwork for HostNetwork {
         &self,
         address: SocketAddr,
     ) -> BoxFuture<'static, io::Result<Box<dyn OutgoingConnection>>> {
-        async move { Ok(Box::new(TcpStream::connect(address).await?) as Box<dyn OutgoingConnection>) }
-            .boxed()
+        async move {
+            let stream = TcpStream::connect(address).await?;
+            stream.set_nodelay(true)?;
+            Ok(Box::new(stream) as Box<dyn OutgoingConnection>)
+        }
+        .boxed()
     }
 }
 
@@ -129,6 +136,8 @@ pub struct OutgoingClient {
     opened: Arc<[IpNetwork]>,
     own_functions: Option<OwnFunctions>,
     tls: Arc<OnceLock<Arc<ClientConfig>>>,
+    /// Without it, each request has a connection of its own.
+    idle: Option<Arc<IdleConnections>>,
 }
 
 impl OutgoingClient {
@@ -138,7 +147,13 @@ impl OutgoingClient {
     }
 
     pub(crate) fn over(network: Arc<dyn OutgoingNetwork>, opened: &[IpNetwork]) -> Self {
-        Self { network, opened: opened.into(), own_functions: None, tls: Arc::default() }
+        Self {
+            network,
+            opened: opened.into(),
+            own_functions: None,
+            tls: Arc::default(),
+            idle: None,
+        }
     }
 
     /// Also reaches the node's own functions, but none of its other routes.
@@ -147,24 +162,26 @@ impl OutgoingClient {
         Self { own_functions, ..self }
     }
 
+    /// A client that reuses its connections, and shares them only with its clones.
+    #[must_use]
+    pub fn with_own_pool(&self) -> Self {
+        Self { idle: Some(Arc::default()), ..self.clone() }
+    }
+
     fn find_own_address(&self, uri: &Uri) -> Option<SocketAddr> {
         self.own_functions.filter(|own| own.contains(uri)).map(|own| own.address)
     }
 
     /// Sends `request` and waits for the head of its answer.
-    pub async fn send<B>(
-        &self,
-        mut request: Request<B>,
-    ) -> Result<Response<Incoming>, OutgoingError>
+    pub async fn send<B>(&self, request: Request<B>) -> Result<Response<Incoming>, OutgoingError>
     where
         B: HttpBody<Data = Bytes> + Send + 'static,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
+        let mut request = request.map(Body::new);
         let uri = std::mem::take(request.uri_mut());
-        let connecting = timeout(CONNECT_TIME_MAX, self.connect(&uri)).await;
-        let connection = connecting
-            .unwrap_or_else(|_| Err(OutgoingError::Connect(io::ErrorKind::TimedOut.into())))?;
-        let own = self.find_own_address(&uri).map(|address| address.to_string());
+        let own_address = self.find_own_address(&uri);
+        let own = own_address.map(|address| address.to_string());
         let host = uri
             .authority()
             .map(|authority| authority.as_str().rsplit('@').next().unwrap_or_default());
@@ -175,10 +192,38 @@ impl OutgoingClient {
         *request.uri_mut() = Uri::from_str(if path.is_empty() { "/" } else { path })
             .map_err(|_| OutgoingError::Url)?;
         *request.version_mut() = Version::HTTP_11;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(connection)).await?;
-        // It ends with the answer's body, or when that is no longer read.
+        let origin = ConnectionOrigin::new(&uri, own_address);
+        loop {
+            let idle = self.idle.as_ref().and_then(|idle| idle.take(&origin));
+            let is_reused = idle.is_some();
+            let mut sender = match idle {
+                Some(sender) => sender,
+                None => self.open_connection(&uri).await?,
+            };
+            match sender.try_send_request(request).await {
+                Ok(response) => {
+                    if let Some(idle) = &self.idle {
+                        idle.keep(origin, sender);
+                    }
+                    return Ok(response);
+                }
+                // The request is returned only if none of it was written.
+                Err(mut error) => match error.take_message() {
+                    Some(unsent) if is_reused => request = unsent,
+                    _ => return Err(error.into_error().into()),
+                },
+            }
+        }
+    }
+
+    async fn open_connection(&self, uri: &Uri) -> Result<http1::SendRequest<Body>, OutgoingError> {
+        let connection = timeout(CONNECT_TIME_MAX, self.connect(uri))
+            .await
+            .unwrap_or_else(|_| Err(OutgoingError::Connect(io::ErrorKind::TimedOut.into())))?;
+        let (sender, connection) = http1::handshake(TokioIo::new(connection)).await?;
+        // It ends once the sender is dropped and the last response is no longer read.
         panics::spawn(connection);
-        Ok(sender.send_request(request).await?)
+        Ok(sender)
     }
 
     async fn connect(&self, uri: &Uri) -> Result<Box<dyn OutgoingConnection>, OutgoingError> {
@@ -392,6 +437,29 @@ mod tests {
                 .contains("cannot resolve")
         );
         assert!(ask(&[], &[], "ftp://name.example/").await.0.unwrap_err().contains("http://"));
+    }
+
+    #[tokio::test]
+    async fn pooled_connections_serve_only_their_client_and_their_checked_target() {
+        let network =
+            Arc::new(FakeNetwork { answers: Mutex::default(), connected: Mutex::default() });
+        let own = OwnFunctions { address: "127.0.0.1:4000".parse().unwrap(), configured_port: 1 };
+        let base =
+            OutgoingClient::over(Arc::new(network.clone()), &[]).with_own_functions(Some(own));
+        let get = async |client: &OutgoingClient, path: &str| {
+            let request = Request::get(format!("http://127.0.0.1:4000{path}")).body(Body::empty());
+            let response = client.send(request.unwrap()).await?;
+            axum::body::to_bytes(Body::new(response.into_body()), 1_000).await.unwrap();
+            while client.idle.as_ref().unwrap().is_empty() {
+                tokio::task::yield_now().await;
+            }
+            Ok::<_, OutgoingError>(network.connected.lock().len())
+        };
+        let first = base.with_own_pool();
+        assert_eq!(get(&first, "/functions/v1/a").await.unwrap(), 1);
+        assert_eq!(get(&first, "/functions/v1/b").await.unwrap(), 1);
+        assert!(matches!(get(&first, "/admin/sql").await, Err(OutgoingError::Private(_))));
+        assert_eq!(get(&base.with_own_pool(), "/functions/v1/a").await.unwrap(), 2);
     }
 
     #[test]

@@ -72,7 +72,7 @@ function runInContext(context, call, self, given) {
 }
 
 /** Returns a function that calls `call` in the current context. */
-function bindContext(call) {
+export function bindContext(call) {
   if (!isTrackingContext || typeof call !== "function") return call;
   const context = currentContext;
   return function (...given) {
@@ -110,7 +110,7 @@ function trackContext() {
   globalThis.queueMicrotask = (call) => enqueue(bindContext(call));
 }
 
-class AsyncLocalStorage {
+export class AsyncLocalStorage {
   /** Replaced by `disable`, which hides the stores of all existing contexts. */
   #key = {};
   #defaultValue;
@@ -138,7 +138,7 @@ class AsyncLocalStorage {
   static snapshot = () => bindContext((call, ...given) => call(...given));
 }
 
-class AsyncResource {
+export class AsyncResource {
   #context = currentContext;
   runInAsyncScope(call, self, ...given) {
     return runInContext(this.#context, call, self, given);

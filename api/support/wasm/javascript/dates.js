@@ -1,6 +1,6 @@
 // `Intl.DateTimeFormat`, by the patterns of a locale's table. The host knows the time zones.
 
-import { zoneName, zoneOffset } from "aerodb:functions/system";
+import { zoneName, zoneOffset } from "aerodb:functions/text";
 
 const DATE_FIELDS = ["weekday", "year", "month", "day"];
 const TIME_FIELDS = ["dayPeriod", "hour", "minute", "second", "fractionalSecondDigits"];

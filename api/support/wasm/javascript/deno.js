@@ -1,6 +1,8 @@
 // The namespace `Deno`, as far as functions have a use for it: variables, the handler, and what
 // packages ask of the system they are on.
 
+import { referenceTimer } from "./web/timers.ts";
+
 const PERMITTED = ["env", "net"];
 
 /** What a permission says that is granted for variables and requests only. */
@@ -33,15 +35,8 @@ const refusedCalls = Object.fromEntries(Object.entries(REFUSED).flatMap(([advice
   return Promise.reject(error);
 }])));
 
-/** Creates the namespace. `variables` returns the map of the invocation's variables. */
-function denoNamespace(variables, serve) {
-  const env = {
-    get: (name) => variables().get(String(name)),
-    has: (name) => variables().has(String(name)),
-    set: (name, value) => void variables().set(String(name), String(value)),
-    delete: (name) => void variables().delete(String(name)),
-    toObject: () => Object.fromEntries(variables()),
-  };
+/** Creates the namespace. */
+function denoNamespace(env, serve) {
   const stream = (print) => ({
     isTerminal: () => false,
     write: async (bytes) => process[print].write(new TextDecoder().decode(bytes)) && bytes.length,
@@ -59,7 +54,8 @@ function denoNamespace(variables, serve) {
     permissions: { ...asked, request: asked.query, requestSync: permission, revoke: async () => revokeSync(), revokeSync },
     stderr: stream("stderr"), stdout: stream("stdout"),
     version: { deno: "2.0.0", typescript: "5.6.2", v8: "" },
-    addSignalListener() {}, removeSignalListener() {}, refTimer() {}, unrefTimer() {},
+    addSignalListener() {}, removeSignalListener() {},
+    refTimer: (id) => referenceTimer(id, true), unrefTimer: (id) => referenceTimer(id, false),
     cwd: () => "/", execPath: () => "/function", exit: (code) => process.exit(code), gid: () => 0, uid: () => 0,
     hostname: () => "function", inspect: (value, options) => builtin("util").inspect(value, options),
     loadavg: () => [0, 0, 0], memoryUsage: () => process.memoryUsage(), networkInterfaces: () => [], osRelease: () => "",

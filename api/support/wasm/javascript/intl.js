@@ -2,7 +2,7 @@
 // and the parts for lists, plurals and time that has passed. `dates.js`, `numbers.js` and
 // `sorting.js` have the others. Digits are Latin. An unsupported option throws a `RangeError`.
 
-import { normalize, zones } from "aerodb:functions/system";
+import { normalize, zones } from "aerodb:functions/text";
 
 /** Languages and regions by the name of the table that has them. */
 const SAME_LOCALE = {

@@ -1,60 +1,25 @@
 // Formats of keys for `crypto.subtle` and `node:crypto`. Each is read into a JSON Web Key and
 // written from one: PKCS #8 and SPKI are ASN.1 in DER, of which keys take a few types only.
 
-const [INTEGER, BIT_STRING, OCTET_STRING, NULL, OBJECT_ID, SEQUENCE, CURVE_PART, PUBLIC_PART] = [2, 3, 4, 5, 6, 0x30, 0xa0, 0xa1];
+import { checkPoint, publicPoint } from "aerodb:functions/cryptography";
+import { concatBytes } from "./web/idl.ts";
+
+export const [INTEGER, BIT_STRING, OCTET_STRING, NULL, OBJECT_ID, SEQUENCE, CURVE_PART, PUBLIC_PART] = [2, 3, 4, 5, 6, 0x30, 0xa0, 0xa1];
 
 /** The ids of algorithms and curves, as DER has them. */
-const OBJECT_IDS = {
+export const OBJECT_IDS = {
   RSA: [42, 134, 72, 134, 247, 13, 1, 1, 1], EC: [42, 134, 72, 206, 61, 2, 1],
   "P-256": [42, 134, 72, 206, 61, 3, 1, 7], "P-384": [43, 129, 4, 0, 34], "P-521": [43, 129, 4, 0, 35],
   Ed25519: [43, 101, 112], X25519: [43, 101, 110],
 };
 const RSA_NUMBERS = ["n", "e", "d", "p", "q", "dp", "dq", "qi"];
-const COORDINATE_BYTES = { "P-256": 32, "P-384": 48, "P-521": 66 };
+export const COORDINATE_BYTES = { "P-256": 32, "P-384": 48, "P-521": 66 };
 
-/** The curves, by packages that are loaded when the engine is built. */
-const curves = {};
-function loadCurves() {
-  const { p256, p384, p521 } = require("@noble/curves/nist.js");
-  const { ed25519, x25519 } = require("@noble/curves/ed25519.js");
-  Object.assign(curves, { "P-256": p256, "P-384": p384, "P-521": p521, Ed25519: ed25519, X25519: x25519 });
-  // Without tables: a call makes one key or two, and building the tables takes longer than that.
-  for (const { Point } of [p256, p384, p521, ed25519]) Point.BASE.precompute(1);
-}
-
-const { getRandomValues } = crypto;
-try {
-  // Nothing is random while the engine is built. The packages only try whether there is a source.
-  crypto.getRandomValues = (into) => into.fill(1);
-  loadCurves();
-} catch {
-  // Only where the engine is built.
-} finally {
-  crypto.getRandomValues = getRandomValues;
-}
-
-const toBytes = (text) => {
-  const decoded = atob(text.replaceAll("-", "+").replaceAll("_", "/"));
-  return Uint8Array.from(decoded, (char) => char.charCodeAt(0));
-};
-const toText = (bytes) => {
-  let text = "";
-  for (const byte of bytes) text += String.fromCharCode(byte);
-  return btoa(text).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
-};
-
-function concatBytes(parts) {
-  const all = new Uint8Array(parts.reduce((length, part) => length + part.length, 0));
-  let at = 0;
-  for (const part of parts) {
-    all.set(part, at);
-    at += part.length;
-  }
-  return all;
-}
+export const toBytes = (text) => Uint8Array.fromBase64(text.replaceAll("-", "+").replaceAll("_", "/"));
+export const toText = (bytes) => bytes.toBase64({ alphabet: "base64url", omitPadding: true });
 
 /** An element of DER. */
-function element(tag, ...parts) {
+export function element(tag, ...parts) {
   const content = concatBytes(parts);
   const size = content.length;
   const length = size < 128 ? [size] : size < 256 ? [0x81, size] : [0x82, size >> 8, size & 255];
@@ -62,20 +27,20 @@ function element(tag, ...parts) {
 }
 
 /** A positive number: DER takes a first byte above 127 for a sign. */
-function integer(bytes) {
+export function integer(bytes) {
   const first = bytes.findIndex((byte) => byte !== 0);
   const short = first < 0 ? [0] : bytes.slice(first);
   return element(INTEGER, short[0] > 127 ? [0] : [], short);
 }
 
 /** A number in a fixed length. */
-function fixedBytes(bytes, length) {
+export function fixedBytes(bytes, length) {
   const short = bytes.subarray(Math.max(0, bytes.length - length));
   return concatBytes([new Uint8Array(length - short.length), short]);
 }
 
 /** The elements within `bytes`, as `[tag, content]`. */
-function elements(bytes) {
+export function elements(bytes) {
   const found = [];
   for (let at = 0; at < bytes.length;) {
     const tag = bytes[at];
@@ -104,26 +69,24 @@ function rsaKey(numbers) {
 /** The public part of a key of a curve, from its point. */
 function pointKey(crv, point) {
   const size = COORDINATE_BYTES[crv];
-  if (!size) return { kty: "OKP", crv, x: toText(point) };
-  // Compressed points have one coordinate.
-  const whole = point[0] === 4 ? point : curves[crv].Point.fromBytes(point).toBytes(false);
-  if (whole.length !== 2 * size + 1) throw new DOMException(`this is no point of ${crv}`, "DataError");
+  const whole = checkPoint(crv, point);
+  if (!size) return { kty: "OKP", crv, x: toText(whole) };
   return { kty: "EC", crv, x: toText(whole.subarray(1, size + 1)), y: toText(whole.subarray(size + 1)) };
 }
 
 /** The point of a key, as `raw` has it. */
-function pointOf({ crv, x, y }) {
+export function pointOf({ crv, x, y }) {
   return COORDINATE_BYTES[crv] ? concatBytes([[4], toBytes(x), toBytes(y)]) : toBytes(x);
 }
 
 /** A whole key of a curve, from its secret. */
-function secretKey(crv, secret) {
-  const point = COORDINATE_BYTES[crv] ? curves[crv].getPublicKey(secret, false) : curves[crv].getPublicKey(secret);
-  return { ...pointKey(crv, point), d: toText(secret) };
+export function secretKey(crv, secret) {
+  const point = publicPoint(crv, secret);
+  return { ...pointKey(crv, point), d: toText(fixedBytes(secret, COORDINATE_BYTES[crv] ?? secret.length)) };
 }
 
 /** Reads a key; `crv` is the curve that one in raw bytes is of. */
-function readKey(format, data, crv) {
+export function readKey(format, data, crv) {
   if (format === "jwk") return { ...data };
   if (format === "raw") return crv ? pointKey(crv, data) : { kty: "oct", k: toText(data) };
   if (format !== "spki" && format !== "pkcs8") throw new TypeError(`unknown key format: ${format}`);
@@ -144,7 +107,7 @@ function readKey(format, data, crv) {
 }
 
 /** The formats of keys in PEM. Those of older programs are the inner part of the others. */
-const PEM = {
+export const PEM = {
   "PRIVATE KEY": (der) => readKey("pkcs8", der),
   "PUBLIC KEY": (der) => readKey("spki", der),
   "RSA PRIVATE KEY": (der) => rsaKey(elements(elements(der)[0][1]).slice(1)),
@@ -161,19 +124,19 @@ const PEM = {
   },
 };
 
-function readPem(text) {
+export function readPem(text) {
   const [, label, content] = /-----BEGIN ([A-Z ]+)-----([^-]*)-----END/.exec(text) ?? [];
   if (!PEM[label]) throw new TypeError("this is no key in PEM, such as -----BEGIN PRIVATE KEY-----, or it has a password");
   return PEM[label](toBytes(content.replace(/\s/g, "")));
 }
 
-function writePem(label, der) {
-  const lines = btoa(String.fromCharCode(...der)).match(/.{1,64}/g);
+export function writePem(label, der) {
+  const lines = der.toBase64().match(/.{1,64}/g);
   return `-----BEGIN ${label}-----\n${lines.join("\n")}\n-----END ${label}-----\n`;
 }
 
 /** Writes a key in a format. */
-function writeKey(format, key) {
+export function writeKey(format, key) {
   if (format === "jwk") return { ...key };
   if (format === "raw") return key.kty === "oct" ? toBytes(key.k) : pointOf(key);
   const { kty, crv } = key;
@@ -194,9 +157,4 @@ function writeKey(format, key) {
     OKP: () => element(OCTET_STRING, toBytes(key.d)),
   }[kty]();
   return element(SEQUENCE, integer([0]), algorithm, element(OCTET_STRING, secret));
-}
-
-/** A public key as the node takes it for signatures: numbers of RSA, or a point. */
-function verifyingKey(key) {
-  return key.kty === "RSA" ? element(SEQUENCE, integer(toBytes(key.n)), integer(toBytes(key.e))) : pointOf(key);
 }

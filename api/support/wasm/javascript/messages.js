@@ -78,8 +78,9 @@ class BroadcastChannel extends EventTarget {
 
 for (const [name, found] of Object.entries({ BroadcastChannel, MessageChannel, MessagePort })) globalThis[name] ??= found;
 
-try {
-  globalThis.URLPattern ??= require("urlpattern-polyfill").URLPattern;
-} catch {
-  // Only where the engine is built.
-}
+// Loading it needs the host, which knows the Unicode properties in its regular expressions.
+Object.defineProperty(globalThis, "URLPattern", {
+  configurable: true,
+  get: () => require("urlpattern-polyfill/urlpattern").URLPattern,
+  set: (value) => void Object.defineProperty(globalThis, "URLPattern", { value, writable: true }),
+});

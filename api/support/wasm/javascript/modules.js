@@ -2,6 +2,10 @@
 // `process.getBuiltinModule`. Most are packages from npm, which this file loads when the engine is
 // built; modules that need servers, files or processes say so when they are used.
 
+import { AsyncLocalStorage, AsyncResource } from "./context.js";
+import { addNativeCodecs } from "./node/buffer-codecs.ts";
+import { createHttpServerModule } from "./node/http-server.ts";
+
 /** What packages make as soon as they are loaded, such as `new http.Agent()`. */
 class Unused {}
 
@@ -124,23 +128,25 @@ function limitZlibOutput(zlib) {
     const error = new RangeError(`Cannot create a Buffer larger than ${options.maxOutputLength} bytes`);
     return Object.assign(error, { code: "ERR_BUFFER_TOO_LARGE" });
   };
+  // The package takes no other bytes.
+  const toBuffer = (data) => (typeof data === "string" ? data : Object.setPrototypeOf(viewBytes(data), Buffer.prototype));
   const limited = { ...zlib };
   for (const name of ZLIB_FUNCTIONS) {
     limited[`${name}Sync`] = (data, options) => {
-      const output = zlib[`${name}Sync`](data, options);
+      const output = zlib[`${name}Sync`](toBuffer(data), options);
       const error = checkLength(output, options);
       if (error) throw error;
       return output;
     };
     limited[name] = (data, options, callback) => {
-      if (typeof options === "function") return zlib[name](data, options);
-      return zlib[name](data, options, (failure, output) => {
+      if (typeof options === "function") return zlib[name](toBuffer(data), options);
+      return zlib[name](toBuffer(data), options, (failure, output) => {
         const error = failure ?? checkLength(output, options);
         return error ? callback(error) : callback(null, output);
       });
     };
   }
-  return rejectOptions(limited, ZLIB_FUNCTIONS.flatMap((name) => [name, `${name}Sync`]), 1, ["info"]);
+  return rejectOptions(limited, ZLIB_FUNCTIONS.flatMap((name) => [name, `${name}Sync`]), 1, ["dictionary", "info"]);
 }
 
 const NO_SOCKETS = "use fetch";
@@ -152,7 +158,7 @@ const MODULES = {
   buffer: () => {
     const { Blob, File, atob, btoa } = globalThis;
     const made = require("buffer");
-    return { ...made, constants: { MAX_LENGTH: made.kMaxLength, MAX_STRING_LENGTH: 2 ** 29 }, Blob, Buffer: addBase64Url(made.Buffer), File, atob, btoa };
+    return { ...made, constants: { MAX_LENGTH: made.kMaxLength, MAX_STRING_LENGTH: 2 ** 29 }, Blob, Buffer: addNativeCodecs(made.Buffer), File, atob, btoa };
   },
   child_process: () => missing("child_process", "there are no other processes"),
   console: () => console,
@@ -174,7 +180,8 @@ const MODULES = {
   },
   http: () => {
     const METHODS = ["DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT"];
-    return missing("http", NO_SOCKETS, { METHODS, STATUS_CODES, ...createHttpClient("http:") });
+    const server = createHttpServerModule({ stream: builtin("stream"), Emitter: builtin("events"), reasons: STATUS_CODES });
+    return missing("http", NO_SOCKETS, { METHODS, STATUS_CODES, ...createHttpClient("http:"), ...server });
   },
   https: () => missing("https", NO_SOCKETS, createHttpClient("https:")),
   module: () => ({ builtinModules: Object.keys(MODULES), createRequire: () => process.getBuiltinModule }),
@@ -241,11 +248,5 @@ function builtin(name) {
   return loaded.get(name);
 }
 
-for (const name of Object.keys(MODULES)) {
-  try {
-    builtin(name);
-  } catch {
-    // Whoever imports it is told why.
-  }
-}
-globalThis.Buffer ??= loaded.get("buffer")?.Buffer;
+globalThis.Buffer = builtin("buffer").Buffer;
+for (const name of Object.keys(MODULES)) builtin(name);

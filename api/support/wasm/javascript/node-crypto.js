@@ -1,9 +1,22 @@
 // `node:crypto`: what code expects at once, and not by promise. Ciphers and keys are those of
 // `crypto.subtle`.
 
+import { aes, agree, digest, pbkdf2, publicPoint, verify } from "aerodb:functions/cryptography";
+import { sign } from "aerodb:functions/randomized";
+import { applyPaddedCbc, areEqual, DIGEST_BYTES, deriveByHkdf, generateCurveSecret, listKeyParts } from "./crypto/primitives.ts";
+import {
+  COORDINATE_BYTES, CURVE_PART, element, elements, fixedBytes, integer, OBJECT_ID, OBJECT_IDS, PEM, readKey, readPem, SEQUENCE,
+  toBytes, toText, writeKey, writePem,
+} from "./keys.js";
+import { concatBytes, encodeText, NO_BYTES, viewBytes } from "./web/idl.ts";
+
+const TAG_BYTES = 16;
+/** The tag lengths that NIST SP 800-38D allows, in bytes. */
+const GCM_TAG_BYTES = [4, 8, 12, 13, 14, 15, 16];
+
 /** Bytes of a text or of any view. */
 function bytesOf(data, encoding) {
-  if (typeof data === "string") return Uint8Array.from(builtin("buffer").Buffer.from(data, encoding));
+  if (typeof data === "string") return encoding ? viewBytes(builtin("buffer").Buffer.from(data, encoding)) : encodeText(data);
   if (data instanceof KeyObject) return toBytes(data.material.k);
   if (ArrayBuffer.isView(data)) return new Uint8Array(data.buffer, data.byteOffset, data.byteLength).slice();
   if (data instanceof ArrayBuffer) return new Uint8Array(data.slice(0));
@@ -16,7 +29,7 @@ function encoded(bytes, encoding) {
   return encoding && encoding !== "buffer" ? buffer.toString(encoding) : buffer;
 }
 
-const DIGESTS = ["md5", "sha1", "sha256", "sha384", "sha512"];
+const DIGESTS = Object.keys(DIGEST_BYTES);
 
 /** The name of a digest, as `RSA-SHA256` and `sha-256` have it too. */
 function digestOf(algorithm) {
@@ -58,7 +71,7 @@ class Digest extends DataParts {
     super();
     [this.#algorithm, this.#key] = [digestOf(algorithm), key];
     const length = options?.outputLength;
-    if (length !== undefined && length !== digest(this.#algorithm, undefined, new Uint8Array()).length) {
+    if (length !== undefined && length !== DIGEST_BYTES[this.#algorithm]) {
       throw new Error(`${algorithm} does not support an outputLength of ${length}`);
     }
   }
@@ -66,9 +79,7 @@ class Digest extends DataParts {
     return this.copyTo(new Digest(this.#algorithm, this.#key, options));
   }
   digest(encoding) {
-    const found = digest(this.#algorithm, this.#key, this.all());
-    if (!found) throw new Error(`there is no HMAC by ${this.#algorithm}`);
-    return encoded(found, encoding);
+    return encoded(digest(this.#algorithm, this.#key, this.all()), encoding);
   }
 }
 
@@ -151,20 +162,18 @@ function publicKey(given) {
 const [PKCS1_PADDING, PSS_PADDING] = [1, 6];
 const [SALT_AS_DIGEST, SALT_LONGEST] = [-1, -2];
 
-/** The algorithm of a signature, as JSON Web Algorithms name it. */
-function signatureOf(algorithm, key, given) {
+/** The scheme, the hash and the salt length of a signature, as the host takes them. */
+function signatureOf(algorithm, key, given, isSigning) {
   const { kty, crv } = key.material;
-  if (kty === "OKP") return "EdDSA";
+  if (kty === "OKP") return [crv, "", undefined];
   const hash = digestOf(algorithm ?? "sha256");
   checkOption("dsaEncoding", given?.dsaEncoding, ["der", "ieee-p1363"]);
-  if (kty === "RSA") checkOption("padding", given?.padding, [PKCS1_PADDING, PSS_PADDING]);
-  if (kty === "RSA" && given?.padding === PSS_PADDING) {
-    return pssName(hash, given.saltLength === SALT_AS_DIGEST ? undefined : given.saltLength);
-  }
-  const bits = hash.slice(3);
-  if (kty === "RSA") return `RS${bits}`;
-  if (crv === `P-${bits}`) return `ES${bits}`;
-  throw new Error(`crypto.subtle signs by sha${bits} with keys of ${crv}`);
+  if (kty !== "RSA") return [crv, hash, undefined];
+  checkOption("padding", given?.padding, [PKCS1_PADDING, PSS_PADDING]);
+  if (given?.padding !== PSS_PADDING) return ["RSASSA-PKCS1-v1_5", hash, undefined];
+  const { saltLength = SALT_LONGEST } = given;
+  if (saltLength !== SALT_LONGEST) return ["RSA-PSS", hash, saltLength === SALT_AS_DIGEST ? DIGEST_BYTES[hash] : saltLength];
+  return ["RSA-PSS", hash, isSigning ? key.asymmetricKeyDetails.modulusLength / 8 - DIGEST_BYTES[hash] - 2 : undefined];
 }
 
 /** Signatures of curves are two numbers, which Node.js has in DER. */
@@ -172,9 +181,8 @@ const isDer = (key, given) => key.material.kty === "EC" && given?.dsaEncoding !=
 
 function signNow(algorithm, data, given) {
   const key = asymmetricKey(given);
-  const name = signatureOf(algorithm, key, given);
-  const signature = sign(name, writeKey("pkcs8", key.material), bytesOf(data));
-  if (!signature) throw new Error(`the key cannot sign by ${name}`);
+  if (key.type !== "private") throw new TypeError("signing needs a private key");
+  const signature = sign(...signatureOf(algorithm, key, given, true), listKeyParts(key.material, true), bytesOf(data));
   if (!isDer(key, given)) return encoded(signature);
   const half = signature.length / 2;
   return encoded(element(SEQUENCE, integer(signature.subarray(0, half)), integer(signature.subarray(half))));
@@ -191,7 +199,7 @@ function verifyNow(algorithm, data, given, signature) {
       return false;
     }
   }
-  return verify(signatureOf(algorithm, key, given), verifyingKey(key.material), bytesOf(data), bytes);
+  return verify(...signatureOf(algorithm, key, given, false), listKeyParts(key.material, false), bytesOf(data), bytes);
 }
 
 /** `createSign` and `createVerify`. */
@@ -231,8 +239,8 @@ class Cipher extends DataParts {
   /** The data since the last call. Both modes add the same bytes to encrypt and to decrypt. */
   #next() {
     const { mode, secret, iv } = this;
-    const all = mode === "gcm" ? gcm(secret, iv).encrypt(this.all()).slice(0, -TAG_BYTES) : ciphers.ctr(secret, iv).encrypt(this.all());
-    const part = all.slice(this.#given);
+    const all = this.all();
+    const part = aes(mode, true, secret, iv, NO_BYTES, TAG_BYTES, all).slice(this.#given, all.length);
     this.#given = all.length;
     return part;
   }
@@ -270,15 +278,14 @@ class Cipher extends DataParts {
     const { mode, secret, iv, isSealing } = this;
     let rest = new Uint8Array();
     if (mode === "cbc") {
-      const cipher = ciphers.cbc(secret, iv, { disablePadding: !this.#isPadded });
-      rest = isSealing ? cipher.encrypt(this.all()) : cipher.decrypt(this.all());
+      rest = this.#isPadded ? applyPaddedCbc(isSealing, secret, iv, this.all()) : aes(mode, isSealing, secret, iv, NO_BYTES, 0, this.all());
     } else if (mode === "gcm" && isSealing) {
-      this.#tag = gcmWithTag(secret, iv, this.#additional, this.#tagBytes).encrypt(this.all()).slice(-this.#tagBytes);
+      this.#tag = aes(mode, true, secret, iv, this.#additional, this.#tagBytes, this.all()).slice(-this.#tagBytes);
     } else if (mode === "gcm") {
       if (this.#tag?.length !== this.#tagBytes) {
         throw new Error(`call setAuthTag with a tag of ${this.#tagBytes} bytes first, or set authTagLength`);
       }
-      gcmWithTag(secret, iv, this.#additional, this.#tagBytes).decrypt(concatBytes([this.all(), this.#tag]));
+      aes(mode, false, secret, iv, this.#additional, this.#tagBytes, concatBytes([this.all(), this.#tag]));
     }
     return this.#shown(rest, encoding, true);
   }
@@ -287,28 +294,25 @@ class Cipher extends DataParts {
 /** `createECDH`. */
 class Ecdh {
   #curveName;
-  #curve;
   #secret;
-  /** The public key, once it was needed: computing it is slow. */
   #point;
   constructor(name) {
     this.#curveName = Object.keys(CURVES_OF_NODE).find((known) => CURVES_OF_NODE[known] === name);
     if (!this.#curveName) throw new TypeError(`the curve ${name} is not supported: use ${Object.values(CURVES_OF_NODE).join(", ")}`);
-    this.#curve = curves[this.#curveName];
   }
   #requireSecret() {
     if (!this.#secret) throw new Error("the ECDH has no key: call generateKeys or setPrivateKey first");
     return this.#secret;
   }
   generateKeys(encoding, format) {
-    return this.setPrivateKey(this.#curve.utils.randomSecretKey()).getPublicKey(encoding, format);
+    return this.setPrivateKey(generateCurveSecret(this.#curveName)).getPublicKey(encoding, format);
   }
   setPrivateKey(key, encoding) {
     const bytes = bytesOf(key, encoding);
-    const number = bigIntOf(bytes);
-    if (number === 0n || number >= this.#curve.Point.Fn.ORDER) throw new RangeError("Private key is not valid for specified curve.");
-    this.#secret = fixedBytes(bytes, COORDINATE_BYTES[this.#curveName]);
-    this.#point = undefined;
+    const secret = fixedBytes(bytes, COORDINATE_BYTES[this.#curveName]);
+    if (bigIntOf(secret) !== bigIntOf(bytes)) throw new RangeError("Private key is not valid for specified curve.");
+    this.#point = publicPoint(this.#curveName, secret);
+    this.#secret = secret;
     return this;
   }
   getPrivateKey(encoding) {
@@ -318,12 +322,12 @@ class Ecdh {
   }
   getPublicKey(encoding, format) {
     checkOption("format", format, ["uncompressed", "compressed"]);
-    this.#point ??= this.#curve.getPublicKey(this.#requireSecret(), false);
-    return encoded(format === "compressed" ? this.#curve.Point.fromBytes(this.#point).toBytes(true) : this.#point, encoding);
+    const size = this.#requireSecret().length;
+    const point = this.#point;
+    return encoded(format === "compressed" ? concatBytes([[2 + (point.at(-1) & 1)], point.subarray(1, size + 1)]) : point, encoding);
   }
   computeSecret(otherKey, inputEncoding, outputEncoding) {
-    const point = this.#curve.getSharedSecret(this.#requireSecret(), bytesOf(otherKey, inputEncoding));
-    return encoded(point.subarray(1), outputEncoding);
+    return encoded(agree(this.#curveName, this.#requireSecret(), bytesOf(otherKey, inputEncoding)), outputEncoding);
   }
 }
 
@@ -345,7 +349,7 @@ function randomFillSync(into, offset = 0, size = undefined) {
   if (!(start >= 0 && length >= 0 && start + length <= into.byteLength)) {
     throw new RangeError(`offset and size exceed the buffer of ${into.byteLength} bytes`);
   }
-  viewOf(into).set(randomBytes(Math.floor(length)), start);
+  viewBytes(into).set(randomBytes(Math.floor(length)), start);
   return into;
 }
 
@@ -367,7 +371,7 @@ function randomInt(from, to) {
 function timingSafeEqual(one, other) {
   const [a, b] = [bytesOf(one), bytesOf(other)];
   if (a.length !== b.length) throw new RangeError("Input buffers must have the same byte length");
-  return a.reduce((difference, byte, at) => difference | (byte ^ b[at]), 0) === 0;
+  return areEqual(a, b);
 }
 
 /** A function that tells its result to a callback, made of one that returns it. */
@@ -389,9 +393,9 @@ const withOptionalCallback = (call) => (...given) =>
   (typeof given.at(-1) === "function" ? byCallback(call) : call)(...given);
 
 const pbkdf2Sync = (secret, salt, iterations, length, algorithm) =>
-  encoded(pbkdf(digestOf(algorithm), bytesOf(secret), bytesOf(salt), iterations, length));
+  encoded(pbkdf2(digestOf(algorithm), bytesOf(secret), bytesOf(salt), iterations, length));
 const hkdfSync = (algorithm, secret, salt, info, length) =>
-  bufferOf(hkdf(digestOf(algorithm), bytesOf(secret), bytesOf(salt), bytesOf(info), length));
+  deriveByHkdf(digestOf(algorithm), bytesOf(secret), bytesOf(salt), bytesOf(info), length).buffer;
 
 const ofCrypto = () => ({
   KeyObject,

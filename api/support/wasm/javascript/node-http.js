@@ -111,6 +111,8 @@ const defineClientRequest = () => class ClientRequest extends builtin("stream").
   async #send() {
     const headers = [...this.#headers].filter(([name]) => !CONNECTION_HEADERS.includes(name))
       .flatMap(([name, values]) => [values].flat().map((value) => [name, String(value)]));
+    // Unlike `fetch`, Node.js asks for no compression.
+    if (!this.hasHeader("accept-encoding")) headers.push(["accept-encoding", "identity"]);
     const body = concatBytes(this.#body);
     const response = await fetch(this.#url, {
       method: this.method, headers, body: body.length > 0 ? body : undefined, redirect: "manual", signal: this.#controller.signal,

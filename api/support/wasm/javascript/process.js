@@ -47,27 +47,3 @@ Object.assign(process, { emit: () => false, listenerCount: () => 0, listeners: (
 globalThis.global ??= globalThis;
 globalThis.setImmediate ??= (call, ...given) => setTimeout(call, 0, ...given);
 globalThis.clearImmediate ??= (timer) => clearTimeout(timer);
-
-
-/** `base64url`, which the package lacks: it reads both alphabets as `base64`. */
-function addBase64Url(Buffer) {
-  const isUrl = (encoding) => /^base64url$/i.test(encoding);
-  const usual = (encoding) => (isUrl(encoding) ? "base64" : encoding);
-  const { byteLength, from, isEncoding } = Buffer;
-  const { toString, write } = Buffer.prototype;
-  Buffer.isEncoding = (encoding) => isUrl(encoding) || isEncoding(encoding);
-  Buffer.byteLength = (text, encoding) => byteLength(text, usual(encoding));
-  Buffer.from = (value, encoding, length) => from(value, usual(encoding), length);
-  Buffer.prototype.toString = function (encoding, ...range) {
-    const text = toString.call(this, usual(encoding), ...range);
-    return isUrl(encoding) ? text.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "") : text;
-  };
-  Buffer.prototype.write = function (text, ...given) {
-    return write.call(this, text, ...given.map(usual));
-  };
-  Buffer.copyBytesFrom ??= (view, at = 0, length = view.length - at) => {
-    const part = view.slice(at, at + length);
-    return Buffer.from(new Uint8Array(part.buffer, part.byteOffset, part.byteLength));
-  };
-  return Buffer;
-}

@@ -1,48 +1,56 @@
 // `Deno.connect` and `node:net`, which reach only the address in `SUPABASE_DB_URL`.
 //
-// The engine's `fetch` is half-duplex, so a connection is two requests: the response to a GET
-// carries the server's bytes, and the body of a POST carries the client's. The host serves both in
-// memory, and checks the address again.
+// A connection is two requests: the response to a GET carries the server's bytes, and the body of a
+// POST carries the client's. The host serves both in memory, and checks the address again.
 
-const DATABASE_HOST_SUFFIX = ".db.aerodb.internal";
+import { DatabaseProgress } from "./database-progress.ts";
+import { DATABASE_HOST_SUFFIX, findHeader, sendRequest } from "./web/fetch.ts";
+
 const ONLY_DATABASE = "functions can connect only to SUPABASE_DB_URL, without TLS: use fetch for other services";
-
-/** Instrumentation that replaces the global `fetch` must not buffer these requests. */
-const sendSocketRequest = globalThis.fetch;
 
 /** Opens a connection. `read` yields null at its end. */
 async function openDatabaseStream(host) {
-  if (!String(host).endsWith(DATABASE_HOST_SUFFIX)) {
+  if (!/^[\w.]+$/.test(host) || !String(host).endsWith(DATABASE_HOST_SUFFIX)) {
     throw new denoErrors.NotSupported(`cannot connect to ${host}: ${ONLY_DATABASE}`);
   }
-  const response = await sendSocketRequest(`http://${host}/`);
-  if (!response.ok) throw new denoErrors.ConnectionRefused((await response.json()).detail);
-  const reader = response.body.getReader();
-  let output;
+  const input = sendRequest("GET", `http://${host}/`, "", undefined);
+  const { status, headers } = await input.receiveHead();
+  if (status !== 200) throw new denoErrors.ConnectionRefused(JSON.parse(new TextDecoder().decode(await input.read())).detail);
+  const unsent = [];
   let isEnded = false;
-  const body = new ReadableStream({ start: (controller) => void (output = controller) });
-  const url = `http://${host}${response.headers.get("location")}`;
+  let wake;
+  const source = {
+    async read() {
+      while (unsent.length === 0 && !isEnded) await new Promise((resolve) => { wake = resolve; });
+      return unsent.length > 0 ? concatBytes(unsent.splice(0)) : null;
+    },
+    cancel: () => void (isEnded = true),
+  };
+  const output = sendRequest("POST", `http://${host}${findHeader(headers, "location")}`, "", source);
   // Reads report a failure of this request, such as one above `requests_max`.
-  let rejectRead;
-  let failure;
-  sendSocketRequest(url, { method: "POST", body }).catch((error) => {
-    failure = error;
-    rejectRead?.(error);
-  });
+  output.receiveHead().then(() => output.cancel(), (error) => input.fail(error));
+  // Only a connection that waits for a reply keeps the invocation alive.
+  const progress = new DatabaseProgress();
+  input.holdsInvocation = output.holdsInvocation = false;
   return {
-    read: () => new Promise((resolve, reject) => {
-      if (failure) return reject(failure);
-      rejectRead = reject;
-      reader.read().then(({ done, value }) => resolve(done ? null : value), reject);
-    }),
+    async read() {
+      const bytes = await input.read();
+      if (bytes) progress.noteReceived(bytes);
+      input.holdsInvocation = progress.awaitsReply;
+      return bytes;
+    },
     write(bytes) {
       if (isEnded) throw new denoErrors.BrokenPipe("the connection is closed");
-      // Drivers reuse their buffers, and sending takes the memory of a chunk.
-      if (bytes.length > 0) output.enqueue(new Uint8Array(bytes));
+      if (bytes.length === 0) return;
+      // Drivers reuse their buffers.
+      unsent.push(new Uint8Array(bytes));
+      progress.noteSent(bytes);
+      input.holdsInvocation = true;
+      wake?.();
     },
     end() {
-      if (!isEnded) output.close();
       isEnded = true;
+      wake?.();
     },
   };
 }

@@ -62,7 +62,7 @@ const MEMORY_IMPORT = [name("image"), name("memory"), MEMORY_TYPE];
 /** The instantiation argument that satisfies it. The image is core instance 0. */
 const IMAGE_ARGUMENT = [name("image"), CORE_SORT.instance, 0];
 
-/** `read` grows the memory by a page, and returns the list (0, previous size) in that page. */
+/** `read` returns the list (0, size of the memory) at address 0, which holds no data. */
 const READER_MODULE = join(
   MODULE_HEADER,
   section(MODULE.type, vector([0x60, vector(), vector(0x7f)])),
@@ -70,12 +70,11 @@ const READER_MODULE = join(
   section(MODULE.function, vector(0)),
   section(MODULE.export, vector([name("read"), CORE_SORT.func, 0])),
   section(MODULE.code, vector(sized(join(
-    vector([1, 0x7f]), // (local i32)
-    [0x41, 1, 0x40, 0], // i32.const 1, memory.grow
-    [0x41, 16, 0x74], // i32.const 16, i32.shl
-    [0x22, 0, 0x20, 0], // local.tee 0, local.get 0
-    [0x36, 2, 4], // i32.store offset=4
-    [0x20, 0, 0x0b], // local.get 0, end
+    vector(), // no locals
+    [0x41, 0, 0x3f, 0], // i32.const 0, memory.size
+    [0xad, 0x42, 48, 0x86], // i64.extend_i32_u, i64.const 48, i64.shl
+    [0x37, 3, 0], // i64.store
+    [0x41, 0, 0x0b], // i32.const 0, end
   )))),
 );
 

@@ -7,13 +7,14 @@ use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use http::Response;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
-use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
+use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 
 use crate::call::TaskSpawner;
-use crate::drained::DrainedBody;
-use crate::progress::ResponseProgress;
+use crate::request_body::{RequestReceipt, send_after_request};
 
 /// Any error.
 pub type BoxError = Box<dyn Error + Send + Sync>;
@@ -24,7 +25,8 @@ pub type BoxedBody = UnsyncBoxBody<Bytes, BoxError>;
 /// The state of an answer, shared by the call and the body that is being sent.
 #[derive(Default)]
 pub(crate) struct ResponseEnding {
-    pub(crate) progress: ResponseProgress,
+    /// Cancelled once no client reads the body.
+    pub(crate) unread: CancellationToken,
     /// The call was ended early. Set before the function's side of the body is dropped, which looks
     /// like a regular end.
     was_cut: AtomicBool,
@@ -35,18 +37,9 @@ pub(crate) struct ResponseEnding {
 }
 
 impl ResponseEnding {
-    pub(crate) fn new(progress: ResponseProgress) -> Self {
-        Self { progress, ..Self::default() }
-    }
-
     /// The function was ended: the answer is incomplete.
     pub(crate) fn cut(&self) {
         self.was_cut.store(true, Ordering::Release);
-    }
-
-    /// The function has answered with this status.
-    pub(crate) fn answered(&self, status: u16) {
-        self.status.store(status, Ordering::Relaxed);
     }
 
     pub(crate) fn status(&self) -> Option<u16> {
@@ -59,21 +52,39 @@ impl ResponseEnding {
 
     /// Why the answer is incomplete once its body has ended.
     fn fault(&self) -> Option<String> {
-        match self.was_cut.load(Ordering::Acquire) {
-            true => Some("the function was terminated before its response was complete".to_owned()),
-            false => self.progress.fault(),
-        }
+        let was_cut = self.was_cut.load(Ordering::Acquire);
+        was_cut.then(|| "the function was terminated before its response was complete".to_owned())
     }
 }
 
-/// Parts of an endless answer that are discarded once no client reads it. The function has noticed
-/// by then, or is ended.
-const DISCARDED_PARTS_MAX: usize = 2;
+/// Passes a function's response to its client.
+pub(crate) struct Responder {
+    pub(crate) client: oneshot::Sender<Response<BoxedBody>>,
+    pub(crate) receipt: RequestReceipt,
+    pub(crate) ending: Arc<ResponseEnding>,
+    pub(crate) spawner: TaskSpawner,
+    pub(crate) bytes_max: u64,
+}
+
+impl Responder {
+    pub(crate) fn send(self, response: Response<BoxedBody>) {
+        let Self { client, receipt, ending, spawner, bytes_max } = self;
+        ending.status.store(response.status().as_u16(), Ordering::Relaxed);
+        let response = response.map(|body| ResponseBody::new(body, ending, bytes_max));
+        // The client may have left.
+        send_after_request(response, receipt, &spawner, |response| drop(client.send(response)));
+    }
+
+    /// Waits until the client has left.
+    pub(crate) async fn closed(&mut self) {
+        self.client.closed().await;
+    }
+}
 
 /// The body of a function's answer. It ends with an error if its stream has failed, the function
 /// was ended early or the answer is too long, so that no client takes a part for the whole.
 pub(crate) struct ResponseBody {
-    inner: DrainedBody,
+    inner: BoxedBody,
     ending: Arc<ResponseEnding>,
     bytes_max: u64,
     /// Why the answer is incomplete, until the client is told.
@@ -82,22 +93,8 @@ pub(crate) struct ResponseBody {
 }
 
 impl ResponseBody {
-    /// `has_length`: the answer has an end, and is written in full even if no client reads it.
-    pub(crate) fn new(
-        inner: HyperOutgoingBody,
-        ending: Arc<ResponseEnding>,
-        bytes_max: u64,
-        has_length: bool,
-        spawner: TaskSpawner,
-    ) -> Self {
-        let parts_max = if has_length { usize::MAX } else { DISCARDED_PARTS_MAX };
-        Self {
-            inner: DrainedBody::new(inner, parts_max, spawner),
-            ending,
-            bytes_max,
-            fault: None,
-            is_over: false,
-        }
+    pub(crate) fn new(inner: BoxedBody, ending: Arc<ResponseEnding>, bytes_max: u64) -> Self {
+        Self { inner, ending, bytes_max, fault: None, is_over: false }
     }
 
     /// Ends the body with an error. The server drops what it has not sent yet on an error, so the
@@ -163,9 +160,7 @@ impl HttpBody for ResponseBody {
 
 impl Drop for ResponseBody {
     fn drop(&mut self) {
-        if !self.inner.is_over() {
-            self.ending.progress.abandon();
-        }
+        self.ending.unread.cancel();
     }
 }
 

@@ -1,28 +1,28 @@
 //! One call: a new instance answers one request and goes.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
-use http::header::CONTENT_LENGTH;
 use http::{Request, Response};
-use http_body_util::BodyExt;
 use tokio::sync::oneshot;
-use wasmtime::{Error, Store, Trap, UpdateDeadline};
-use wasmtime_wasi_http::WasiHttpView;
+use wasmtime::component::InstancePre;
+use wasmtime::{Engine, Error, Store, Trap, UpdateDeadline};
 use wasmtime_wasi_http::p2::bindings::ProxyPre;
-use wasmtime_wasi_http::p2::bindings::http::types::Scheme;
 
-use crate::body::{BoxedBody, ResponseBody, ResponseEnding};
+use crate::body::{BoxedBody, Responder, ResponseEnding, body};
+use crate::callers::CallerShare;
+use crate::component::{HttpHooks, break_off_bodies, run_component};
 use crate::cpu::CpuTime;
-use crate::engine::{EpochTicker, STACK_BYTES_MAX};
-use crate::host::{GuestHost, RequestSender};
-use crate::image::ImageBuilder;
-use crate::memory::MemoryPool;
-use crate::output::LineSink;
-use crate::progress::ResponseProgress;
-use crate::request_body::{RequestBody, send_after_request};
+use crate::engine::{EnginePair, GuestEngines, STACK_BYTES_MAX};
+use crate::host::{GuestHost, GuestVariables};
+use crate::memory::{ImageReservation, MemoryLimiter, MemoryPool, MemoryRefusal};
+use crate::output::{LineSink, StandardStream};
+use crate::request_body::RequestBody;
+use crate::requests::{OutgoingRequests, RequestSender};
+use crate::script::{ScriptStartup, run_script};
 
 /// Limits of one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +54,8 @@ pub enum Limit {
     StackBytes(usize),
     /// `response_bytes_max`.
     ResponseBytes(u64),
+    /// `requests_max`.
+    Requests(usize),
 }
 
 impl fmt::Display for Limit {
@@ -74,6 +76,9 @@ impl fmt::Display for Limit {
             }
             Self::ResponseBytes(bytes) => {
                 write!(f, "response size exceeded response_bytes_max ({bytes})")
+            }
+            Self::Requests(count) => {
+                write!(f, "the number of requests exceeded requests_max ({count})")
             }
         }
     }
@@ -139,7 +144,9 @@ pub struct FunctionCall {
     /// Its URI has a scheme and an authority.
     pub request: Request<BoxedBody>,
     /// The variables.
-    pub env: Vec<(String, String)>,
+    pub env: BTreeMap<String, String>,
+    /// The share of the caller.
+    pub caller: CallerShare,
     /// Its bounds.
     pub limits: Limits,
     /// Takes what it prints.
@@ -150,16 +157,33 @@ pub struct FunctionCall {
     pub spawner: TaskSpawner,
 }
 
+/// The code of a function.
+#[derive(Clone)]
+pub(crate) enum GuestProgram {
+    Component(ProxyPre<GuestHost>),
+    Script {
+        engine: InstancePre<GuestHost>,
+        startup: ScriptStartup,
+        /// Released when the last invocation that maps the image has ended.
+        _image_memory: Option<Arc<ImageReservation>>,
+    },
+}
+
+impl GuestProgram {
+    fn engine(&self) -> &Engine {
+        match self {
+            Self::Component(component) => component.engine(),
+            Self::Script { engine, .. } => engine.engine(),
+        }
+    }
+}
+
 /// A function, ready to be called. Cheap to clone.
 #[derive(Clone)]
 pub struct LoadedFunction {
-    pub(crate) component: ProxyPre<GuestHost>,
-    pub(crate) ticker: Arc<EpochTicker>,
+    pub(crate) programs: EnginePair<GuestProgram>,
+    pub(crate) guests: Arc<GuestEngines>,
     pub(crate) memory: MemoryPool,
-    /// It reports the progress of its answer.
-    pub(crate) reports: bool,
-    /// Present if this is the JavaScript engine without a function's source.
-    pub(crate) images: Option<Arc<ImageBuilder>>,
 }
 
 impl fmt::Debug for LoadedFunction {
@@ -178,113 +202,78 @@ impl LoadedFunction {
         call: FunctionCall,
         answer: oneshot::Sender<Response<BoxedBody>>,
     ) -> CallReport {
-        let FunctionCall { request, env, limits, printed, outgoing, spawner } = call;
-        let (begun, cpu, progress) =
-            (Instant::now(), CpuTime::default(), ResponseProgress::new(self.reports));
-        let host = GuestHost::new(
-            &env,
-            &printed,
-            outgoing,
-            spawner.clone(),
-            progress.clone(),
-            &limits,
-            &self.memory,
-        );
-        let ending = Arc::new(ResponseEnding::new(progress));
-        let mut store = Store::new(self.component.engine(), host);
+        let FunctionCall { request, env, caller, limits, printed, outgoing, spawner } = call;
+        let begun = Instant::now();
+        let (program, _pool_slot) = self.guests.choose(&self.programs);
+        let is_component = matches!(program, GuestProgram::Component(_));
+        let (variables, refusal) = if is_component {
+            (GuestVariables::Wasi(env), MemoryRefusal::EndsCall)
+        } else {
+            (GuestVariables::ByName(env), MemoryRefusal::FailsAllocation)
+        };
+        let memory = MemoryLimiter::new(&self.memory, &caller, &limits, refusal);
+        let requests = OutgoingRequests::new(outgoing, memory.account.clone(), limits.requests_max);
+        let hooks = HttpHooks { requests, spawner: spawner.clone() };
+        let host = GuestHost::new(variables, &printed, hooks, memory);
+        let mut store = Store::new(program.engine(), host);
         store.limiter_async(|host| &mut host.memory);
+        let cpu = CpuTime::default();
         limit_cpu_time(&mut store, cpu.clone(), limits.cpu_ms_max);
-        let ticking = self.ticker.tick();
+
+        let (head, content) = request.into_parts();
+        let (content, receipt) = RequestBody::new(content);
+        let request = Request::from_parts(head, body(content));
+        let ending = Arc::new(ResponseEnding::default());
         let bytes_max = limits.response_bytes_max;
-        let answering =
-            cpu.of(self.answer(&mut store, request, bytes_max, &ending, spawner, answer));
-        let ended =
-            tokio::time::timeout(Duration::from_millis(limits.wall_ms_max), answering).await;
-        let failure = match ended {
-            Ok(Ok(failure)) => {
-                failure.or_else(|| ending.progress.fault().map(CallFailure::BrokenOff))
-            }
+        let responder =
+            Responder { client: answer, receipt, ending: ending.clone(), spawner, bytes_max };
+        let ticking = self.guests.ticker.tick();
+        let running = caller.take_turns(
+            &cpu,
+            cpu.of(async {
+                match program {
+                    GuestProgram::Component(component) => {
+                        run_component(component, &mut store, request, responder).await
+                    }
+                    GuestProgram::Script { engine, startup, .. } => {
+                        run_script(engine, startup, &mut store, request, responder).await
+                    }
+                }
+            }),
+        );
+        let ended = tokio::time::timeout(Duration::from_millis(limits.wall_ms_max), running).await;
+        let mut failure = match ended {
+            Ok(Ok(failure)) => failure,
             Ok(Err(error)) => Some(explain(&error)),
             Err(_) => Some(CallFailure::Limit(Limit::WallMs(limits.wall_ms_max))),
         };
-        store.data_mut().break_off_bodies();
-        // An answer that broke off has ended, and its progress says why.
-        if !matches!(failure, None | Some(CallFailure::BrokenOff(_))) {
-            // Before the store goes, and with it the function's side of the answer.
-            ending.cut();
+        match (&failure, store.data().find_exceeded_limit()) {
+            (Some(CallFailure::Limit(_)), _) | (_, None) => {}
+            (None, Some(limit)) => printed(StandardStream::Error, limit.to_string()),
+            // The function has not recovered from the error.
+            (Some(_), Some(limit)) => failure = Some(CallFailure::Limit(limit)),
+        }
+        if is_component {
+            break_off_bodies(store.data_mut());
+            if failure.is_some() {
+                // Before the store goes, and with it the function's side of the answer.
+                ending.cut();
+            }
         }
         let memory_bytes = store.data().memory.bytes;
         drop((store, ticking));
         let response_bytes = ending.sent();
-        let too_long = response_bytes > limits.response_bytes_max;
-        let failure = match too_long {
-            true => Some(CallFailure::Limit(Limit::ResponseBytes(limits.response_bytes_max))),
-            false => failure,
-        };
-        let status = ending.status();
+        if response_bytes > bytes_max {
+            failure = Some(CallFailure::Limit(Limit::ResponseBytes(bytes_max)));
+        }
         CallReport {
             failure,
-            status,
+            status: ending.status(),
             cpu: cpu.total(),
             wall: begun.elapsed(),
             memory_bytes,
             response_bytes,
         }
-    }
-
-    async fn answer(
-        &self,
-        store: &mut Store<GuestHost>,
-        request: Request<BoxedBody>,
-        response_bytes_max: u64,
-        ending: &Arc<ResponseEnding>,
-        spawner: TaskSpawner,
-        answer: oneshot::Sender<Response<BoxedBody>>,
-    ) -> Result<Option<CallFailure>, Error> {
-        let scheme = match request.uri().scheme_str() {
-            Some("https") => Scheme::Https,
-            _ => Scheme::Http,
-        };
-        let broken = |error: crate::body::BoxError| {
-            wasmtime_wasi_http::Error::InternalError(Some(error.to_string()))
-        };
-        let (head, body) = request.into_parts();
-        let (body, receipt) = RequestBody::new(body);
-        let request = Request::from_parts(head, body.map_err(broken).boxed_unsync());
-        let request = store.data_mut().http().new_incoming_request(scheme, request)?;
-        // Tells what the function did: `None` while it has given no answer.
-        let (said, mut done) = oneshot::channel();
-        let ending = ending.clone();
-        let outparam =
-            store.data_mut().http().new_response_outparam_from_callback(move |response| {
-                let failure = match response {
-                    // The engine generated this response itself, so it is not sent to the client.
-                    Ok(response) if ending.progress.is_missing() => {
-                        drop(response.map(|body| {
-                            ResponseBody::new(body, ending, response_bytes_max, true, spawner)
-                        }));
-                        Some(CallFailure::Stuck)
-                    }
-                    Ok(response) => {
-                        ending.answered(response.status().as_u16());
-                        let has_length = response.headers().contains_key(CONTENT_LENGTH);
-                        let (bytes_max, own) = (response_bytes_max, spawner.clone());
-                        let response = response.map(|body| {
-                            ResponseBody::new(body, ending, bytes_max, has_length, own)
-                        });
-                        // The client may have left.
-                        send_after_request(response, receipt, &spawner, |response| {
-                            drop(answer.send(response));
-                        });
-                        None
-                    }
-                    Err(error) => Some(CallFailure::Refused(format!("{error:?}"))),
-                };
-                let _ = said.send(failure);
-            })?;
-        let instance = self.component.instantiate_async(&mut *store).await?;
-        instance.wasi_http_incoming_handler().call_handle(&mut *store, request, outparam).await?;
-        Ok(done.try_recv().unwrap_or(Some(CallFailure::NoAnswer)))
     }
 }
 
@@ -295,6 +284,7 @@ pub(crate) fn limit_cpu_time<T: 'static>(store: &mut Store<T>, cpu: CpuTime, cpu
         if cpu.now() > Duration::from_millis(cpu_ms_max) {
             return Err(Error::new(LimitExceeded(Limit::CpuMs(cpu_ms_max))));
         }
+        cpu.note_preemption();
         Ok(UpdateDeadline::Yield(1))
     });
 }

@@ -7,7 +7,8 @@ use wasmtime::component::Component;
 use wasmtime_wasi_http::p2::bindings::ProxyPre;
 
 use crate::engine::{engine, linker, portable_engine};
-use crate::image::{define_image, empty_image};
+use crate::host::GuestHost;
+use crate::image::BASE_IMAGE_EXPORT;
 
 /// The priority of compiling: below everything else, and still a tenth of a core on a machine that
 /// is busy all the time. With the lowest priority a new function would not be ready for hours
@@ -39,12 +40,20 @@ pub(crate) fn compile(engine: &Engine, component: &[u8]) -> Result<Vec<u8>, Inva
     let compiled = compiled.map_err(|error| {
         InvalidComponent(format!("the component cannot be compiled: {error:#}"))
     })?;
-    let mut linker = linker(engine).map_err(|error| InvalidComponent(format!("{error:#}")))?;
-    // For the JavaScript engine. Other components that import an image are refused when they load.
-    empty_image(engine)
-        .and_then(|image| define_image(&mut linker, &image))
-        .map_err(|error| InvalidComponent(format!("{error:#}")))?;
-    let linked = linker.instantiate_pre(&compiled).map_err(|error| {
+    // A function that poses as the JavaScript engine is refused when it is loaded.
+    if compiled.get_export_index(None, BASE_IMAGE_EXPORT).is_none() {
+        link_component(&compiled)?;
+    }
+    compiled.serialize().map_err(|error| InvalidComponent(format!("{error:#}")))
+}
+
+/// Links a component that can be a function.
+pub(crate) fn link_component(
+    compiled: &Component,
+) -> Result<ProxyPre<GuestHost>, InvalidComponent> {
+    let linker =
+        linker(compiled.engine()).map_err(|error| InvalidComponent(format!("{error:#}")))?;
+    let linked = linker.instantiate_pre(compiled).map_err(|error| {
         InvalidComponent(format!(
             "the component has an unsupported import (functions can import all of WASI 0.2): {error:#}"
         ))
@@ -53,8 +62,7 @@ pub(crate) fn compile(engine: &Engine, component: &[u8]) -> Result<Vec<u8>, Inva
         let advice = "the component does not export `wasi:http/incoming-handler` 0.2; build it for \
                       the `wasi:http/proxy` world";
         InvalidComponent(format!("{advice} ({error:#})"))
-    })?;
-    compiled.serialize().map_err(|error| InvalidComponent(format!("{error:#}")))
+    })
 }
 
 /// Compiles the component in the file `from` into the file `to`: the work of a process of its own,

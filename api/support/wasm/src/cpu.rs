@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
@@ -27,6 +27,8 @@ struct CpuCounter {
     before_ns: AtomicU64,
     /// The thread's processor time when the current poll began.
     began_ns: AtomicU64,
+    /// Whether the last poll has used up its time slice.
+    was_preempted: AtomicBool,
 }
 
 impl CpuTime {
@@ -45,6 +47,15 @@ impl CpuTime {
             polled
         })
         .await
+    }
+
+    pub(crate) fn note_preemption(&self) {
+        self.0.was_preempted.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the work has yielded since the last call although it could continue.
+    pub(crate) fn take_preemption(&self) -> bool {
+        self.0.was_preempted.swap(false, Ordering::Relaxed)
     }
 
     /// The time so far, including the current poll. Only valid within the counted work.

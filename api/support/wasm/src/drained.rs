@@ -1,5 +1,5 @@
-//! A body of a function whose receiver may stop early. The rest is then read and discarded: the
-//! JavaScript engine ends the whole call when it cannot write on.
+//! A body of a component whose receiver may stop early. The rest is then read and discarded,
+//! because components that were built from JavaScript trap when they cannot write.
 
 use std::mem;
 use std::pin::Pin;
@@ -25,10 +25,6 @@ pub(crate) struct DrainedBody {
 impl DrainedBody {
     pub(crate) fn new(inner: HyperOutgoingBody, parts_max: usize, spawner: TaskSpawner) -> Self {
         Self { inner, parts_max, is_over: false, spawner }
-    }
-
-    pub(crate) fn is_over(&self) -> bool {
-        self.is_over
     }
 }
 

@@ -6,11 +6,12 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use tokio::sync::{Semaphore, SemaphorePermit};
 use wasmtime::component::Linker;
 use wasmtime::{Config, Enabled, Engine, PoolingAllocationConfig, Result};
 
 use crate::host::GuestHost;
-use crate::{progress, system};
+use crate::{builtins, component, script};
 
 /// Stack of a guest, without the frames of host functions that it calls.
 pub(crate) const STACK_BYTES_MAX: usize = 1 << 20;
@@ -19,8 +20,9 @@ const HOST_STACK_BYTES: usize = 1 << 20;
 /// How often a running guest yields and its processor time is checked.
 const TICK: Duration = Duration::from_millis(10);
 
-/// Calls that the pool has room for: as many as a node runs at once, and trials of new functions.
-const POOLED_CALLS_MAX: u32 = 128;
+/// Calls that the pool has room for. Each slot keeps memory after its call, so further calls run
+/// outside of the pool.
+const POOLED_CALLS_MAX: u32 = 64;
 /// Instances, memories and tables of one component in the pool.
 const POOLED_PER_COMPONENT_MAX: u32 = 10;
 const POOLED_MAX: u32 = POOLED_CALLS_MAX * POOLED_PER_COMPONENT_MAX;
@@ -78,27 +80,53 @@ fn pooled_engine() -> Result<Engine> {
     Engine::new(&config)
 }
 
-/// An engine, and what its guests need.
-pub(crate) struct GuestEngine {
-    pub(crate) engine: Engine,
-    pub(crate) linker: Linker<GuestHost>,
-    pub(crate) ticker: Arc<EpochTicker>,
+/// One value for each of the two engines. What one engine has loaded cannot run in the other.
+#[derive(Clone)]
+pub(crate) struct EnginePair<T> {
+    /// Absent if the machine has no room for a pool, or a component does not fit into it.
+    pub(crate) pooled: Option<T>,
+    pub(crate) unpooled: T,
 }
 
-impl GuestEngine {
-    /// For every component.
+impl<T> EnginePair<T> {
+    pub(crate) fn try_map<U, E>(
+        &self,
+        mut map: impl FnMut(&T) -> Result<U, E>,
+    ) -> Result<EnginePair<U>, E> {
+        let pooled = self.pooled.as_ref().map(&mut map).transpose()?;
+        Ok(EnginePair { pooled, unpooled: map(&self.unpooled)? })
+    }
+}
+
+/// The engines of a node.
+pub(crate) struct GuestEngines {
+    pub(crate) engines: EnginePair<Engine>,
+    pub(crate) ticker: EpochTicker,
+    pool_slots: Semaphore,
+}
+
+impl GuestEngines {
     pub(crate) fn start() -> Result<Self> {
-        Self::of(engine()?)
+        let pooled = pooled_engine().inspect_err(|error| {
+            tracing::info!(%error, "cannot reserve memory for the instance pool; function invocations will \
+                start more slowly");
+        });
+        let engines = EnginePair { pooled: pooled.ok(), unpooled: engine()? };
+        let ticker = EpochTicker::start(engines.clone())?;
+        Ok(Self { engines, ticker, pool_slots: Semaphore::new(POOLED_CALLS_MAX as usize) })
     }
 
-    /// For small components, whose calls begin sooner.
-    pub(crate) fn start_pooled() -> Result<Self> {
-        Self::of(pooled_engine()?)
-    }
-
-    fn of(engine: Engine) -> Result<Self> {
-        let ticker = Arc::new(EpochTicker::start(engine.clone())?);
-        Ok(Self { linker: linker(&engine)?, ticker, engine })
+    /// Chooses the pooled engine if it has a free slot. The slot must outlive the instance.
+    pub(crate) fn choose<'a, T>(
+        &'a self,
+        pair: &'a EnginePair<T>,
+    ) -> (&'a T, Option<SemaphorePermit<'a>>) {
+        if let Some(pooled) = &pair.pooled
+            && let Ok(slot) = self.pool_slots.try_acquire()
+        {
+            return (pooled, Some(slot));
+        }
+        (&pair.unpooled, None)
     }
 }
 
@@ -118,14 +146,20 @@ pub(crate) fn portable_engine() -> Result<Engine> {
     Engine::new(&config)
 }
 
-/// The imports that guests are offered: all of WASI 0.2, where calls to files and sockets fail, and
-/// the interfaces of `aerodb:functions`.
+/// The imports of components: all of WASI 0.2, where calls to files and sockets fail.
 pub(crate) fn linker(engine: &Engine) -> Result<Linker<GuestHost>> {
     let mut linker = Linker::new(engine);
     wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
-    progress::add_to_linker(&mut linker)?;
-    system::add_to_linker(&mut linker)?;
+    component::add_answer_interface(&mut linker)?;
+    Ok(linker)
+}
+
+/// The imports of the JavaScript engine, which adds the interfaces of `aerodb:functions`.
+pub(crate) fn script_linker(engine: &Engine) -> Result<Linker<GuestHost>> {
+    let mut linker = linker(engine)?;
+    script::add_to_linker(&mut linker)?;
+    builtins::add_to_linker(&mut linker)?;
     Ok(linker)
 }
 
@@ -136,8 +170,8 @@ pub(crate) fn compatibility(engine: &Engine) -> String {
     format!("{:016x}", hasher.finish())
 }
 
-/// Increments the engine's epoch while a guest runs. It has a thread of its own, because guests may
-/// occupy all threads that run timers.
+/// Increments the engines' epochs while a guest runs. It has a thread of its own, because guests
+/// may occupy all threads that run timers.
 pub(crate) struct EpochTicker(Arc<TickerState>);
 
 struct TickerState {
@@ -175,13 +209,14 @@ impl TickerState {
 }
 
 impl EpochTicker {
-    pub(crate) fn start(engine: Engine) -> std::io::Result<Self> {
+    fn start(engines: EnginePair<Engine>) -> std::io::Result<Self> {
         let ticking = Arc::new(TickerState { running: Mutex::default(), changed: Condvar::new() });
         let own = ticking.clone();
         thread::Builder::new().name("function-ticks".to_owned()).spawn(move || {
             while own.wait() {
                 thread::sleep(TICK);
-                engine.increment_epoch();
+                engines.unpooled.increment_epoch();
+                engines.pooled.iter().for_each(Engine::increment_epoch);
             }
         })?;
         Ok(Self(ticking))

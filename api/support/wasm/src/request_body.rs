@@ -292,15 +292,15 @@ mod tests {
     fn early_answer(path: &str) -> Response<ResponseBody> {
         let whole = || Full::new(Bytes::from_static(b"taken"));
         let (status, text) = match path {
-            "/empty" => (204, Full::default().map_err(|never| match never {}).boxed_unsync()),
-            "/length" => (200, whole().map_err(|never| match never {}).boxed_unsync()),
+            "/empty" => (204, BoxedBody::default()),
+            "/length" => (200, body(whole())),
             _ => {
                 let parts = futures::stream::iter([Ok(Frame::data(Bytes::from_static(b"taken")))]);
                 (200, StreamBody::new(parts).boxed_unsync())
             }
         };
         let ending = Arc::new(ResponseEnding::default());
-        let mut answer = Response::new(ResponseBody::new(text, ending, u64::MAX, true, spawner()));
+        let mut answer = Response::new(ResponseBody::new(text, ending, u64::MAX));
         *answer.status_mut() = StatusCode::from_u16(status).unwrap();
         answer
     }

@@ -9,18 +9,21 @@ use bytes::Bytes;
 use tokio::runtime::{Builder, Handle, Runtime as Threads};
 use tokio::sync::OnceCell;
 use wasmtime::component::Component;
-use wasmtime_wasi_http::p2::bindings::ProxyPre;
 
 use crate::artifacts::{ArtifactCache, Compiler};
-use crate::call::LoadedFunction;
-use crate::compile::InvalidComponent;
-use crate::engine::GuestEngine;
-use crate::image::{FunctionImage, ImageBuilder, ImageError, ImageSource, build_image};
+use crate::call::{GuestProgram, LoadedFunction};
+use crate::callers::CallerShare;
+use crate::compile::{InvalidComponent, link_component};
+use crate::engine::{EnginePair, GuestEngines};
+use crate::image::{FunctionImages, ImageError, ScriptEngine};
+use crate::image_variables::ImageVariables;
 use crate::memory::MemoryPool;
-use crate::progress;
+use crate::script::ScriptSource;
 
 /// By how much the priority of functions is lower than that of everything else.
 const NICE: i32 = 10;
+/// After how many polls a thread looks for I/O and timers. A poll can be a whole time slice.
+const EVENT_INTERVAL: u32 = 8;
 /// Limit of loaded functions; above it all are unloaded, and loading one again takes milliseconds.
 const LOADED_MAX: usize = 256;
 
@@ -54,26 +57,19 @@ pub enum LoadError {
     Missing(String),
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum ComponentKind {
-    Function,
-    JavascriptEngine,
-}
-
 /// Loads functions and has the threads that they run on. Cheap to clone.
 #[derive(Clone)]
 pub struct FunctionRuntime(Arc<RuntimeState>);
 
 struct RuntimeState {
-    engine: GuestEngine,
-    /// Runs the components that fit into its pool, where the machine has room for one.
-    pooled: Option<GuestEngine>,
+    guests: Arc<GuestEngines>,
     memory: MemoryPool,
     artifacts: ArtifactCache,
     /// Images are built one at a time, because a build holds several copies of the image.
     image_turn: tokio::sync::Mutex<()>,
     /// By the ids of their components.
     loaded: Mutex<HashMap<String, Arc<OnceCell<LoadedFunction>>>>,
+    script_engine: OnceCell<ScriptEngine>,
     /// Gone only when this is dropped.
     threads: Option<Threads>,
 }
@@ -94,15 +90,11 @@ impl FunctionRuntime {
     /// When the machine has none left, or cannot run what the compiler makes.
     pub fn start(options: Options) -> Result<Self, LoadError> {
         let failed = |error: wasmtime::Error| LoadError::Compiler(format!("{error:#}"));
-        let engine = GuestEngine::start().map_err(failed)?;
-        let pooled = GuestEngine::start_pooled();
-        if let Err(error) = &pooled {
-            tracing::info!(%error, "cannot reserve memory for the instance pool; function invocations will \
-                start more slowly");
-        }
+        let guests = Arc::new(GuestEngines::start().map_err(failed)?);
         let threads = Builder::new_multi_thread()
             .worker_threads(options.threads.max(1))
             .thread_name("function")
+            .event_interval(EVENT_INTERVAL)
             .on_thread_start(|| {
                 // Of this thread only, on Linux.
                 let _ = rustix::process::setpriority_process(None, NICE);
@@ -111,12 +103,12 @@ impl FunctionRuntime {
             .build()?;
         Ok(Self(Arc::new(RuntimeState {
             memory: MemoryPool::new(options.memory_bytes_max),
-            artifacts: ArtifactCache::new(options.dir, options.compiler, &engine.engine),
+            artifacts: ArtifactCache::new(options.dir, options.compiler, &guests.engines.unpooled),
             image_turn: tokio::sync::Mutex::default(),
             loaded: Mutex::default(),
+            script_engine: OnceCell::new(),
             threads: Some(threads),
-            pooled: pooled.ok(),
-            engine,
+            guests,
         })))
     }
 
@@ -126,6 +118,16 @@ impl FunctionRuntime {
             Some(threads) => threads.handle().clone(),
             None => unreachable!("they go when this is dropped"),
         }
+    }
+
+    /// The share of a caller that has no invocation yet.
+    pub fn create_share(&self) -> CallerShare {
+        CallerShare::new(self.threads().metrics().num_workers())
+    }
+
+    /// The JavaScript engine, if it is loaded.
+    pub fn loaded_engine(&self) -> Option<ScriptEngine> {
+        self.0.script_engine.get().cloned()
     }
 
     /// The function whose component is called `id`, if it is loaded.
@@ -161,27 +163,6 @@ impl FunctionRuntime {
         id: &str,
         component: impl Future<Output = Result<Bytes, LoadError>>,
     ) -> Result<LoadedFunction, LoadError> {
-        self.load_component(id, component, ComponentKind::Function).await
-    }
-
-    /// Like [`load`](Self::load), for the JavaScript engine, which imports its memory.
-    ///
-    /// # Errors
-    /// When the component is missing, or is not the engine.
-    pub async fn load_engine(
-        &self,
-        id: &str,
-        component: impl Future<Output = Result<Bytes, LoadError>>,
-    ) -> Result<LoadedFunction, LoadError> {
-        self.load_component(id, component, ComponentKind::JavascriptEngine).await
-    }
-
-    async fn load_component(
-        &self,
-        id: &str,
-        component: impl Future<Output = Result<Bytes, LoadError>>,
-        kind: ComponentKind,
-    ) -> Result<LoadedFunction, LoadError> {
         let cell = {
             let mut loaded = self.lock();
             if loaded.len() >= LOADED_MAX && !loaded.contains_key(id) {
@@ -189,69 +170,81 @@ impl FunctionRuntime {
             }
             loaded.entry(id.to_owned()).or_default().clone()
         };
-        let make = async {
-            if let Some(path) = self.0.artifacts.find(id) {
-                match self.open(&path, kind).await {
-                    Ok(function) => return Ok(function),
-                    // Cut short when the machine lost power, say.
-                    Err(error) => {
-                        tracing::warn!(%error, path = %path.display(), "compiled function is corrupt; recompiling it");
-                        std::fs::remove_file(&path)?;
-                    }
-                }
-            }
-            let path = self.0.artifacts.make(id, &component.await?, &self.0.engine.engine).await?;
-            self.open(&path, kind).await
+        let load = async {
+            let components = self.compile_and_open(id, component).await?;
+            Ok(LoadedFunction {
+                programs: components
+                    .try_map(|it| link_component(it).map(GuestProgram::Component))?,
+                guests: self.0.guests.clone(),
+                memory: self.0.memory.clone(),
+            })
         };
-        cell.get_or_try_init(|| make).await.cloned()
+        cell.get_or_try_init(|| load).await.cloned()
     }
 
-    /// Builds the image of a JavaScript function. `engine` comes from
-    /// [`load_engine`](Self::load_engine). Run this on [`threads`](Self::threads).
+    /// Like [`load`](Self::load), for the JavaScript engine.
     ///
     /// # Errors
-    /// When compiling the source exceeds a limit, or the image cannot be written.
-    pub async fn build_image(
+    /// When the component is missing, or is not the engine.
+    pub async fn load_engine(
         &self,
-        engine: &LoadedFunction,
-        source: &ImageSource,
-    ) -> Result<FunctionImage, ImageError> {
+        id: &str,
+        component: impl Future<Output = Result<Bytes, LoadError>>,
+    ) -> Result<ScriptEngine, LoadError> {
+        let load = async {
+            let components = self.compile_and_open(id, component).await?;
+            let engine = ScriptEngine::load(&self.0.guests, &components, &self.0.memory).await;
+            engine.map_err(|error| LoadError::Compiler(format!("{error:#}")))
+        };
+        self.0.script_engine.get_or_try_init(|| load).await.cloned()
+    }
+
+    /// Builds the images of a JavaScript function. Run this on [`threads`](Self::threads).
+    ///
+    /// # Errors
+    /// When compiling the source exceeds a limit, or an image cannot be written.
+    pub async fn build_images(
+        &self,
+        engine: &ScriptEngine,
+        source: &ScriptSource,
+        variables: ImageVariables,
+    ) -> Result<FunctionImages, ImageError> {
         let _turn = self.0.image_turn.lock().await;
-        build_image(engine, source, &self.0.artifacts.image_path()).await
+        engine.build_images(source, variables, &self.0.artifacts.image_path()).await
     }
 
-    async fn open(&self, path: &Path, kind: ComponentKind) -> Result<LoadedFunction, LoadError> {
-        if let Some(pooled) = &self.0.pooled
-            && let Ok(function) = self.open_in(pooled, path, kind).await
-        {
-            return Ok(function);
-        }
-        self.open_in(&self.0.engine, path, kind).await
-    }
-
-    #[allow(unsafe_code, reason = "compiled code is code: nothing can check what it does")]
-    async fn open_in(
+    async fn compile_and_open(
         &self,
-        guests: &GuestEngine,
-        path: &Path,
-        kind: ComponentKind,
-    ) -> Result<LoadedFunction, LoadError> {
-        let GuestEngine { engine, linker, ticker } = guests;
-        let failed = |error: wasmtime::Error| LoadError::Compiler(format!("{error:#}"));
+        id: &str,
+        component: impl Future<Output = Result<Bytes, LoadError>>,
+    ) -> Result<EnginePair<Component>, LoadError> {
+        if let Some(path) = self.0.artifacts.find(id) {
+            match self.open(&path) {
+                Ok(opened) => return Ok(opened),
+                // Cut short when the machine lost power, say.
+                Err(error) => {
+                    tracing::warn!(%error, path = %path.display(), "compiled function is corrupt; recompiling it");
+                    std::fs::remove_file(&path)?;
+                }
+            }
+        }
+        self.open(
+            &self.0.artifacts.make(id, &component.await?, &self.0.guests.engines.unpooled).await?,
+        )
+    }
+
+    /// Opens a compiled component, also for the pool if it fits.
+    #[allow(unsafe_code, reason = "compiled code is code: nothing can check what it does")]
+    fn open(&self, path: &Path) -> Result<EnginePair<Component>, LoadError> {
         // SAFETY: this process, one that it started, or the build of this program has compiled the
         // file, and it was renamed once it was whole. No other process writes into the folder of a
         // node's data. The engine refuses files of other versions and settings.
-        let component = unsafe { Component::deserialize_file(engine, path) }.map_err(failed)?;
-        if kind == ComponentKind::JavascriptEngine {
-            return ImageBuilder::load(guests, &component, &self.0.memory).await.map_err(failed);
-        }
-        let reports = progress::reports(engine, &component);
-        let component =
-            linker.instantiate_pre(&component).and_then(ProxyPre::new).map_err(|error| {
-                InvalidComponent(format!("the component has an unsupported import: {error:#}"))
-            })?;
-        let (ticker, memory) = (ticker.clone(), self.0.memory.clone());
-        Ok(LoadedFunction { component, ticker, memory, reports, images: None })
+        let open = |engine| unsafe { Component::deserialize_file(engine, path) };
+        let EnginePair { pooled, unpooled } = &self.0.guests.engines;
+        Ok(EnginePair {
+            pooled: pooled.as_ref().and_then(|engine| open(engine).ok()),
+            unpooled: open(unpooled).map_err(|error| LoadError::Compiler(format!("{error:#}")))?,
+        })
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<String, Arc<OnceCell<LoadedFunction>>>> {

@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use aerodb_wasm::{
     BoxedBody, CallFailure, CallReport, Compiler, FunctionCall, FunctionRuntime, Limit, Limits,
-    LoadedFunction, Options, RequestSender, SendError, body,
+    LoadedFunction, Options, PendingResponse, RequestSender, body,
 };
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::BoxFuture;
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use tempfile::TempDir;
@@ -30,10 +29,7 @@ const LIMITS: Limits = Limits {
 struct Echo;
 
 impl RequestSender for Echo {
-    fn send(
-        &self,
-        request: Request<BoxedBody>,
-    ) -> BoxFuture<'static, Result<Response<BoxedBody>, SendError>> {
+    fn send(&self, request: Request<BoxedBody>) -> PendingResponse {
         let said =
             format!("{} {} {:?}", request.method(), request.uri(), request.headers().get("apikey"));
         async { Ok(Response::new(body(Full::new(Bytes::from(said))))) }.boxed()
@@ -63,6 +59,7 @@ async fn call(
     let call = FunctionCall {
         request,
         env: env.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+        caller: runtime.create_share(),
         limits,
         printed: Arc::new(move |_, line| lines.lock().unwrap().push(line)),
         outgoing: Arc::new(Echo),
@@ -126,20 +123,9 @@ async fn function_answers_prints_and_sends_requests() {
 }
 
 #[tokio::test]
-async fn an_incomplete_answer_does_not_look_complete() {
+async fn component_can_write_a_body_that_nobody_reads() {
     let dir = TempDir::new().unwrap();
     let (runtime, function) = load(&dir).await;
-    for (path, why) in [
-        ("broken", "the source has failed"),
-        ("stuck", "the response stream is waiting for an event that cannot occur"),
-    ] {
-        let told = call(&runtime, &function, path, LIMITS).await;
-        assert_eq!(told.answer, Some(Err(why.to_owned())), "{path}");
-        assert_eq!(told.report.failure, Some(CallFailure::BrokenOff(why.to_owned())), "{path}");
-    }
-    // The JavaScript engine answers for a handler that does not.
-    let unreported = call(&runtime, &function, "unreported", LIMITS).await;
-    assert_eq!((unreported.answer, unreported.report.failure), (None, Some(CallFailure::Stuck)));
     // `Echo` reads no body.
     assert_eq!(
         call(&runtime, &function, "upload", LIMITS).await.answer,
@@ -234,13 +220,12 @@ async fn calls_share_the_memory_of_the_node() {
     assert!(call(&runtime, &function, "hello", LIMITS).await.report.failure.is_none());
 }
 
-/// As many as a node runs at once have room in the pool.
 #[tokio::test]
-async fn a_hundred_calls_run_at_once() {
+async fn more_calls_run_at_once_than_the_pool_has_slots() {
     let dir = TempDir::new().unwrap();
     let (runtime, function) = load_with(options(&dir, 1 << 30)).await;
     let limits = Limits { wall_ms_max: 2_000, ..LIMITS };
-    let waiting = (0..100).map(|_| call(&runtime, &function, "wait", limits));
+    let waiting = (0..200).map(|_| call(&runtime, &function, "wait", limits));
     for ended in futures::future::join_all(waiting).await {
         assert_eq!(ended.report.failure, Some(CallFailure::Limit(Limit::WallMs(2_000))));
     }

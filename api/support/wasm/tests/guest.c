@@ -50,9 +50,6 @@ FROM(HTTP, "[method]future-incoming-response.get") void future_get(i32 future, v
 FROM(HTTP, "[method]incoming-response.status") i32 told_status(i32 response);
 FROM(HTTP, "[method]incoming-response.consume") void told_consume(i32 response, void *result);
 
-FROM("aerodb:functions/answer", "start") void report_start(i32 is_stream);
-FROM("aerodb:functions/answer", "finish") void report_finish(i32 is_error, const char *why, u32 length);
-
 extern u8 __heap_base;
 static u8 *next = &__heap_base;
 
@@ -121,10 +118,7 @@ struct sent {
     i32 body, stream;
 };
 
-static int reports = 1;
-
 static struct sent begin(i32 out, i32 status, const char *type) {
-    if (reports) report_start(0);
     i32 headers = fields_new();
     fields_append(headers, "content-type", 12, type, length_of(type), result);
     i32 response = response_new(headers);
@@ -261,7 +255,6 @@ EXPORT("wasi:http/incoming-handler@0.2.10#handle") void handle(i32 request, i32 
         return end(sent);
     }
     if (behind(path, "/upload")) return upload(out);
-    if (behind(path, "/unreported")) reports = 0;
     struct sent sent = begin(out, behind(path, "/teapot") ? 418 : 200, "text/plain; charset=utf-8");
     if (behind(path, "/flood"))
         while (write(sent.stream, path.bytes, path.length));
@@ -278,7 +271,5 @@ EXPORT("wasi:http/incoming-handler@0.2.10#handle") void handle(i32 request, i32 
     }
     write(sent.stream, "hello\n", 6);
     if (behind(path, "/unfinished")) return;
-    if (behind(path, "/broken")) report_finish(1, "the source has failed", 21);
-    if (behind(path, "/stuck")) report_start(1);
     end(sent);
 }

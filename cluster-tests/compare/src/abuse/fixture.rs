@@ -17,6 +17,20 @@ use crate::product::{Aerodb, READY_WITHIN};
 
 /// A small component: `/echo` returns its body, `/flood` writes without an end.
 const FUNCTION: &[u8] = include_bytes!("../../../../api/support/wasm/tests/guest.wasm");
+/// Does what the last segment of its path says, until a limit ends it.
+const SCRIPT: &str = r#"
+const { pbkdf2Sync } = process.getBuiltinModule("crypto");
+const { gunzipSync, gzipSync } = process.getBuiltinModule("zlib");
+const ACTIONS = {
+  loop() { for (;;); },
+  wait: () => new Promise((resolve) => setTimeout(resolve, 10_000)),
+  derive() { for (;;) pbkdf2Sync("a", "b", 2_000_000, 32, "sha256"); },
+  inflate() {
+    const packed = gzipSync(new Uint8Array(8 << 20));
+    for (const kept = []; ; ) kept.push(gunzipSync(packed));
+  },
+};
+Deno.serve(async (request) => new Response(await ACTIONS[request.url.split("/").at(-1)]()));"#;
 /// The abusing user's storage quota, which is used up.
 const QUOTA_BYTES: usize = 100_000;
 /// Documents of 1 MB that together are just below the embedding limit of 256 MiB.
@@ -70,7 +84,11 @@ impl AbusedCluster {
         let abuser_without_quota = create_files(&client).await?;
         let deploy = client.request(Method::PUT, "/admin/functions/guest");
         deploy.bytes("application/wasm", FUNCTION).send().await?.ok()?;
-        client.patch("/admin/functions/guest", &json!({ "access": "public" })).await?.ok()?;
+        let deploy = client.request(Method::PUT, "/admin/functions/script");
+        deploy.bytes("text/javascript", SCRIPT).send().await?.ok()?;
+        for path in ["/admin/functions/guest", "/admin/functions/script"] {
+            client.patch(path, &json!({ "access": "public" })).await?.ok()?;
+        }
         let provider = TcpListener::bind("127.0.0.1:0").await?;
         let issuer = format!("http://{}", provider.local_addr()?);
         let github = json!({ "issuer": issuer, "client_id": "id", "client_secret": "secret" });

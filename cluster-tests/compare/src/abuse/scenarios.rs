@@ -39,6 +39,8 @@ pub(super) enum Abuse {
     Authorize,
     /// Empty files with 40 KB of metadata each, beyond the bucket's or the user's quota
     FileMetadata,
+    /// JavaScript that loops, waits, or keeps the host busy with key derivation and decompression
+    JavascriptWork,
     /// An infinite loop in a SQL function that writes, which runs until the worker's step limit
     SqlLoop,
     /// Unbounded recursion in a SQL function that writes
@@ -224,6 +226,12 @@ impl Abuse {
             Self::Authorize => {
                 vec![at("auth", "GET /auth/v1/authorize?provider=github", String::new())]
             }
+            Self::JavascriptWork => vec![
+                at("functions", "GET /functions/v1/script/loop", String::new()),
+                at("functions", "GET /functions/v1/script/wait", String::new()),
+                at("functions", "GET /functions/v1/script/derive", String::new()),
+                at("functions", "GET /functions/v1/script/inflate", String::new()),
+            ],
             Self::SqlLoop => vec![call("POST /rest/v1/rpc/write_loop")],
             Self::SqlRecursion => vec![call("POST /rest/v1/rpc/write_recursion")],
             Self::SqlCrossJoin => vec![call("POST /rest/v1/rpc/write_cross_join")],

@@ -11,7 +11,6 @@ const ws = require("ws")
 const { cases, compare, importMap, variables } = require("./edge-functions/cases.cjs")
 const { dependencies } = require("./edge-functions/package.json")
 const { listen } = require("./edge-functions/services.cjs")
-const runtimeOptions = require("./runtime-options.cjs")
 
 const nodes = process.env.NODES.split(",")
 const { AERODB_BIN, NODE_PATH, PUBLISHABLE_KEY, SERVICE_KEY } = process.env
@@ -89,40 +88,16 @@ async function call(name, [path, options]) {
 }
 let calls = 0
 
-/** Deploys a handler with these lines, and returns its result. */
-async function runInEngine(lines) {
-  const send = async (method, type, body) => {
-    const headers = { authorization: `Bearer ${SERVICE_KEY}`, "content-type": type }
-    const response = await fetch(`${nodes[0]}/admin/functions/probe`, { method, headers, body })
-    assert.ok(response.ok, await response.text())
-  }
-  await send("PUT", "text/javascript", `Deno.serve(() => (async () => {${lines}})()
-    .then((result) => Response.json(result), (error) => new Response(error + error.stack, { status: 500 })))`)
-  await send("PATCH", "application/json", JSON.stringify({ access: "public", limits: { cpu_ms_max: 30_000 } }))
-  const { status, text } = await call("probe", [""])
-  assert.equal(status, 200, text)
-  return JSON.parse(text)
-}
-
 async function main() {
   const missing = Object.keys(dependencies).filter((name) => !existsSync(join(NODE_PATH, name)))
   assert.deepEqual(missing, [], `AERODB_NPM lacks ${missing.join(", ")}: run deploy/test to install them`)
   const url = await listen()
   const [token, { failed, names }] = await Promise.all([prepare(), deployAll(url)])
   assert.deepEqual(failed, {}, "not all functions can be deployed")
-  // Importing a private RSA key and signing can exceed the default limit on a slow CPU.
-  const raised = await fetch(`${nodes[0]}/admin/functions/push-message`, {
-    method: "PATCH",
-    headers: { authorization: `Bearer ${SERVICE_KEY}`, "content-type": "application/json" },
-    body: JSON.stringify({ limits: { cpu_ms_max: 30_000 } }),
-  })
-  assert.ok(raised.ok, await raised.text())
   const all = cases(url, { key: PUBLISHABLE_KEY, token })
   assert.deepEqual(names.filter((name) => !all.some(([one]) => one === name)), [], "functions that nobody calls")
   const wrong = await each(all, ([name]) => name, async ([name, given, expected]) => compare(await call(name, given), expected))
   assert.deepEqual(wrong, {})
-  await runtimeOptions.check(runInEngine)
-  await runtimeOptions.checkCurves(runInEngine)
 }
 
 main().then(() => process.exit(0), (error) => {

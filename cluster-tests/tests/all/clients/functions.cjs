@@ -4,8 +4,6 @@ const { readFileSync } = require("node:fs")
 const { join } = require("node:path")
 const { createClient } = require("@supabase/supabase-js")
 const ws = require("ws")
-const runtime = require("./runtime.cjs")
-const source = require("./source.cjs")
 
 const nodes = process.env.NODES.split(",")
 const key = process.env.SERVICE_KEY
@@ -47,6 +45,7 @@ async function readsAsItsCaller() {
       const client = supabase.createClient(Deno.env.get("SUPABASE_URL"), Deno.env.get("SUPABASE_ANON_KEY"), { global: { headers } })
       return Response.json(await client.from("diaries").select("text"))
     })`
+  await admin("PUT", "/admin/functions/read", read, "text/javascript")
   await admin("POST", "/admin/collections", { name: "diaries" })
   await admin("POST", "/admin/collections/diaries/policies", { name: "own", operation: "all", roles: ["authenticated"], using: { owner: "$auth.uid" } })
   for (const [at, name] of ["ada", "bob"].entries()) {
@@ -55,33 +54,12 @@ async function readsAsItsCaller() {
     assert.ifError(error)
     await admin("POST", "/api/diaries", { text: `of ${name}`, owner: data.user.id })
     const headers = { Authorization: `Bearer ${data.session.access_token}` }
-    const variables = { SUPABASE_URL: url, SUPABASE_ANON_KEY: process.env.PUBLISHABLE_KEY }
-    const { answer, printed } = await source.call(read, variables, new Request("http://node/read", { headers }))
-    assert.deepEqual((await answer.json()).data, [{ text: `of ${name}` }], printed.join("\n"))
+    const answer = await fetch(`${url}/functions/v1/read`, { headers })
+    assert.deepEqual((await answer.json()).data, [{ text: `of ${name}` }])
   }
 }
 
-/** A stream that throws is reported, because the engine ends it as if it were complete. */
-async function reportsBrokenStreams() {
-  const half = `Deno.serve(() => new Response(new ReadableStream({
-    pull(to) {
-      if (this.isHalf) throw new RangeError("no more")
-      this.isHalf = to.enqueue(new TextEncoder().encode("half")) ?? true
-    },
-  })))`
-  const { answer, printed, report } = await source.call(half, {}, new Request("http://node/half"))
-  assert.equal(await answer.text(), "half")
-  assert.match(report.error, /RangeError: no more/)
-  assert.match(printed.join("\n"), /RangeError: no more/)
-  const thrown = "setTimeout(() => { throw new Error('late') }, 0); Deno.serve(() => new Promise((answer) => setTimeout(() => answer(new Response('ok')), 5)))"
-  const late = await source.call(thrown, {}, new Request("http://node/late"))
-  assert.equal(await late.answer.text(), "ok")
-  assert.match(late.printed.join("\n"), /Uncaught.*late/)
-}
-
 async function main() {
-  await reportsBrokenStreams()
-  await runtime.check()
   const deployed = await admin("PUT", "/admin/functions/guest", guest, "application/wasm")
   assert.deepEqual(deployed, { name: "guest", version: 1, size: guest.length })
   await admin("PATCH", "/admin/functions/guest", { env: { SECRET: "sesame-1234" }, limits: { cpu_ms_max: 300, memory_bytes_max: 1 << 22 } })

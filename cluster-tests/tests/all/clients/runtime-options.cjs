@@ -171,7 +171,7 @@ exports.check = async (returned) => {
     ec: generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey.export({ format: "jwk" }),
   }
   const run = (lines) => returned(`const [load, pems] = [process.getBuiltinModule, ${JSON.stringify(pems)}]; ${lines}`)
-  for (const probe of [probeIntl, probeCrypto, probeContexts]) {
+  for (const probe of [probeIntl, probeCrypto, probeEcdh, probeContexts]) {
     assert.deepEqual(await run(`return (${probe})(load, pems)`), await probe(require, pems))
   }
   const errors = await run(`return Promise.all([${UNSUPPORTED.map((call) => `async () => ${call}`)}]
@@ -179,7 +179,8 @@ exports.check = async (returned) => {
   UNSUPPORTED.forEach((call, at) => assert.match(errors[at], /unsupported|supported only|not supported/, call))
 }
 
-async function probeEcdh(crypto) {
+async function probeEcdh(load) {
+  const crypto = load("node:crypto")
   const [alice, bob] = [32, 12].map((bytes) => crypto.createECDH("prime256v1").setPrivateKey(Buffer.alloc(bytes, 1)))
   const invalid = [async () => alice.computeSecret(Buffer.alloc(65, 4)), async () => alice.setPrivateKey(Buffer.alloc(32))]
   return [
@@ -187,7 +188,3 @@ async function probeEcdh(crypto) {
     await Promise.all(invalid.map((call) => call().catch(() => "throws"))),
   ]
 }
-
-/** Only the real engine has elliptic curves. */
-exports.checkCurves = async (returned) =>
-  assert.deepEqual(await returned(`return (${probeEcdh})(process.getBuiltinModule("crypto"))`), await probeEcdh(require("node:crypto")))

@@ -2,30 +2,13 @@
 // of all that.
 const assert = require("node:assert/strict")
 const { spawnSync } = require("node:child_process")
-const { createHash, createHmac, generateKeyPairSync, pbkdf2Sync } = require("node:crypto")
-const { once } = require("node:events")
+const { createHash, createHmac, pbkdf2Sync } = require("node:crypto")
 const { mkdtempSync, readFileSync, rmSync, writeFileSync } = require("node:fs")
 const http = require("node:http")
 const { tmpdir } = require("node:os")
 const { join } = require("node:path")
 const options = require("./runtime-options.cjs")
-const source = require("./source.cjs")
-
-async function called(code, variables = {}) {
-  const { answer, printed } = await source.call(code, variables, new Request("http://node/f"))
-  assert.equal(answer.status, 200, printed.join("\n"))
-  return answer.json()
-}
-
-/** What a function returns whose handler has these lines. */
-const returned = (lines, variables) =>
-  called(`Deno.serve(async () => Response.json(await (async () => {${lines}})()))`, variables)
-
-async function listening(answer) {
-  const server = http.createServer(answer).listen(0, "127.0.0.1")
-  await once(server, "listening")
-  return `http://127.0.0.1:${server.address().port}`
-}
+const { called, listening, returned } = require("./probe.cjs")
 
 async function followsRedirects() {
   const tells = async (request, response) => {
@@ -114,36 +97,6 @@ async function hasModulesOfNode() {
   ])
 }
 
-/** A signature whose salt has another length than was asked for would not be taken. */
-async function refusesSaltsThatItCannotMake() {
-  const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 })
-  const found = await returned(`
-    const [jwk, data] = [JSON.parse(Deno.env.get("KEY")), new Uint8Array(1)]
-    const key = await crypto.subtle.importKey("jwk", jwk, { name: "RSA-PSS", hash: "SHA-256" }, false, ["sign"])
-    const { constants, sign } = process.getBuiltinModule("node:crypto")
-    const padding = constants.RSA_PKCS1_PSS_PADDING
-    const ways = [
-      async (saltLength) => crypto.subtle.sign({ name: "RSA-PSS", saltLength }, key, data),
-      async (saltLength) => sign("sha256", data, { key: jwk, format: "jwk", padding, saltLength }),
-    ]
-    const outcome = (signing) => signing.then((signature) => signature.byteLength, (error) => error.message)
-    return Promise.all(ways.flatMap((way) => [32, 20].map((saltLength) => outcome(way(saltLength)))))`,
-  { KEY: JSON.stringify(privateKey.export({ format: "jwk" })) })
-  const refused = "RSA-PSS with sha256 takes a saltLength of 32, not 20"
-  assert.deepEqual(found, [256, refused, 256, refused])
-}
-
-/** The engine counts the lines around the source, too. Node says no places, so they are given here. */
-async function namesPlacesInTheSource() {
-  const found = await returned(`
-    const place = (source, lineNumber, columnNumber) => {
-      const error = placeInSource(Object.assign(new SyntaxError("x"), { lineNumber, columnNumber }), source)
-      return [error.lineNumber, error.columnNumber]
-    }
-    return [place("f(", 4, 24), place("f(\\n", 2, 1), place("let 1", 1, 19), place("a\\nlet 1\\nb", 2, 5)]`)
-  assert.deepEqual(found, [[1, 3], [1, 3], [1, 5], [2, 5]])
-}
-
 /** Each gives what Node gives. */
 const WRITTEN = `
   date.toLocaleString("en-US", { timeZone: "UTC" })
@@ -181,7 +134,7 @@ function bundled(code) {
   const folder = mkdtempSync(join(tmpdir(), "function-"))
   const file = join(folder, "index.ts")
   writeFileSync(file, code)
-  const input = ["packages", "import-map", "imports", "builtins", "unicode", "source-map", "bundle"].map((name) => readFileSync(join(commands, `${name}.cjs`), "utf8"))
+  const input = ["packages", "import-map", "imports", "builtins", "source-map", "bundle"].map((name) => readFileSync(join(commands, `${name}.cjs`), "utf8"))
   const { status, stdout, stderr } = spawnSync(process.execPath, ["-", file], { input: input.join(""), encoding: "utf8" })
   rmSync(folder, { recursive: true })
   assert.equal(status, 0, stderr)
@@ -194,6 +147,7 @@ async function bundlesModulesOfNode() {
     import { createHmac } from "node:crypto"
     import { readFileSync } from "fs"
     import path from "path"
+    await Promise.resolve(import.meta.env)
     const failure = () => {
       try {
         return readFileSync("a")
@@ -205,7 +159,6 @@ async function bundlesModulesOfNode() {
       Buffer.from("hi").toString("base64"), createHmac("sha256", "k").update("x").digest("hex"), path.join("a", "../b"),
       "Ærø 1".match(/[\\p{L}_]+/u)?.[0], /^\\P{L}$/u.test("é"), failure(),
     ]))`)
-  assert.ok(!code.includes("p{L}"))
   const mac = createHmac("sha256", "k").update("x").digest("hex")
   const [failure, ...others] = (await called(code)).toReversed()
   assert.deepEqual(others.toReversed(), ["aGk=", mac, "b", "Ærø", false])
@@ -216,8 +169,6 @@ exports.check = async () => {
   await followsRedirects()
   await sendsRequestsAsNodeDoes()
   await hasModulesOfNode()
-  await refusesSaltsThatItCannotMake()
-  await namesPlacesInTheSource()
   await writesAsPeopleDo()
   await options.check(returned)
   await bundlesModulesOfNode()

@@ -8,12 +8,20 @@ const { createRequire } = require("node:module");
 const ESBUILD_VERSION = "0.28.2";
 // For a function that has `export default` instead of a call of `Deno.serve`. It is the last line.
 const FOOTER = "if (__exported?.default) Deno.serve(__exported.default);";
+/** The generated module that imports the function's file. */
+const ENTRY_POINT = "aerodb:entry";
 const entry = resolve(process.argv[2]);
 
 // A bundle contains relative paths, which must not depend on where the command runs.
 const absWorkingDir = realpathSync(dirname(entry));
 const options = {
-  entryPoints: [entry],
+  stdin: {
+    // A file without imports and exports is CommonJS, whose default export is an empty object.
+    contents: `import * as exported from ${JSON.stringify(realpathSync(entry))}; __exported = exported;
+      if (typeof (__exported.default?.fetch ?? __exported.default) !== "function") __exported = undefined;`,
+    resolveDir: absWorkingDir,
+    sourcefile: ENTRY_POINT,
+  },
   absWorkingDir,
   bundle: true,
   write: false,
@@ -22,10 +30,12 @@ const options = {
   outfile: "function.bundle.js",
   sourcemap: "external",
   // The engine wraps the code, so the columns of the first line cannot be mapped.
-  banner: { js: "// Bundled by AeroDB." },
-  globalName: "__exported",
-  format: "iife",
+  banner: { js: "// Bundled by AeroDB.\nvar __exported;" },
+  // Other formats cannot have `await` at the top level. The entry point exports nothing.
+  format: "esm",
   platform: "browser",
+  // The builds for browsers often need a DOM.
+  conditions: ["deno", "worker", "module"],
   target: "es2022",
   charset: "utf8",
   legalComments: "none",
@@ -36,8 +46,8 @@ const options = {
     "import.meta.url": '"file:///function.js"', "import.meta.dirname": '"/"', "import.meta.filename": '"/function.js"',
     "import.meta.main": "true",
   },
-  // Calls of `RegExp` take the place of such literals.
-  supported: { "regexp-sticky-and-unicode-flags": false },
+  // Calls of `RegExp`, which knows `\p{…}`, take the place of literals with these flags.
+  supported: { "regexp-sticky-and-unicode-flags": false, "regexp-set-notation": false, "import-meta": false },
   logLevel: "silent",
 };
 
@@ -71,8 +81,8 @@ async function bundle() {
   const inputs = Object.keys(metafile.inputs).filter((file) => !file.includes(":")).map((file) => resolve(absWorkingDir, file));
   const readOutput = (ending) => outputFiles.find(({ path }) => path.endsWith(ending)).text;
   const output = readOutput(".bundle.js");
-  let code = replaceProperties(output);
-  const edits = findRegExpEdits(output, code);
+  let code = output;
+  const edits = [];
   if (packages.directory) {
     // The location of the cache would make the bundle differ between machines.
     const prefix = `${relative(absWorkingDir, packages.directory)}/`;

@@ -77,7 +77,7 @@ function forDeno(directory, scopes, packages) {
 
   const setup = (build) => {
     build.onResolve({ filter: /./ }, ({ path, ...from }) => {
-      if (from.pluginData || from.kind === "entry-point" || /node_modules/.test(from.importer)) return undefined;
+      if (from.pluginData || from.importer.endsWith(ENTRY_POINT) || /node_modules/.test(from.importer)) return undefined;
       const importer = from.namespace === "web" ? downloads.get(from.importer).url : pathToFileURL(from.importer).href;
       const target = applyImportMap(scopes, path, importer) ?? applyManifest(path, from.resolveDir || directory);
       if (!target || target === path) return undefined;

@@ -22,20 +22,6 @@ function encodeNumber(number) {
   return text + VLQ_DIGITS[rest];
 }
 
-/** Where `replaceProperties` lengthened a pattern: its line, a column inside it, and by how much. */
-function findRegExpEdits(before, after) {
-  const changedLines = after.split("\n");
-  return before.split("\n").flatMap((text, line) => {
-    const changed = changedLines[line].split("RegExp(");
-    let start = 0;
-    return text.split("RegExp(").flatMap((piece, index) => {
-      const edit = { line, column: start + 1, growth: changed[index].length - piece.length };
-      start += piece.length + "RegExp(".length;
-      return edit.growth === 0 ? [] : [edit];
-    });
-  });
-}
-
 /** The edits that remove every occurrence of `removed` from `code`. */
 const findRemovalEdits = (code, removed) => code.split("\n").flatMap((text, line) => {
   let end = 0;

@@ -18,7 +18,6 @@ const BUNDLE: &str = concat!(
     include_str!("import-map.cjs"),
     include_str!("imports.cjs"),
     include_str!("builtins.cjs"),
-    include_str!("unicode.cjs"),
     include_str!("source-map.cjs"),
     include_str!("bundle.cjs")
 );

@@ -10,6 +10,7 @@ import { beginPrinting, printError } from './web/console.ts';
 import {
   discardBody,
   Exchange,
+  finishWrite,
   hasHoldingOperations,
   OWN_EXCHANGE,
   prepareBody,
@@ -28,7 +29,7 @@ import {
   runNextTimer,
 } from './web/timers.ts';
 
-export { onChunk, onFailure, onResponse, onWritten } from './web/exchange.ts';
+export { onChunk, onFailure, onResponse } from './web/exchange.ts';
 
 /** Timeouts that are due this long after the response still fire. */
 const TIMER_GRACE_MS = 1_000;
@@ -171,6 +172,12 @@ export function onClientLeft(): void {
   hasClientLeft = true;
   client?.abort(describeDeparture());
   if (responseSource) discardBody(responseSource, describeDeparture());
+}
+
+export function onWritten(id: number, isOpen: boolean): void {
+  // The invocation would end before the host reports the departure.
+  if (id === OWN_EXCHANGE && !isOpen && !hasClientLeft) onClientLeft();
+  finishWrite(id, isOpen);
 }
 
 export function settle(): [alarmMs: number | undefined, isHeld: boolean, watchesClient: boolean] {

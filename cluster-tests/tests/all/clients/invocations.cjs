@@ -85,15 +85,15 @@ async function abortsWhenTheClientLeaves() {
     console.log("began " + stage);
     if (stage === "before") await left;
     return new Response(new ReadableStream({
-      start: (to) => to.enqueue(new Uint8Array(1)),
+      start: (to) => to.enqueue(new Uint8Array(stage === "writing" ? 50 << 20 : 1)),
       cancel: () => console.log("cancelled " + stage),
     }), { headers: { "content-type": "text/event-stream" } });
   })`);
-  for (const stage of ['before', 'during']) {
+  for (const stage of ['before', 'waiting', 'writing']) {
     const controller = new AbortController();
     const response = probe.call(`/${stage}`, { signal: controller.signal }).catch(() => {});
     await probe.waitForLog(new RegExp(`began ${stage}`));
-    if (stage === 'during') await response;
+    if (stage !== 'before') await response;
     controller.abort();
     await probe.waitForLog(new RegExp(`left ${stage}`));
     await probe.waitForLog(new RegExp(`cancelled ${stage}`));

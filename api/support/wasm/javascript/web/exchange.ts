@@ -156,7 +156,7 @@ export function onFailure(id: number, message: string): void {
   receiving.get(id)?.fail(new TypeError(message));
 }
 
-export function onWritten(id: number, isOpen: boolean): void {
+export function finishWrite(id: number, isOpen: boolean): void {
   const resolve = writing.get(id);
   writing.delete(id);
   resolve?.(isOpen);

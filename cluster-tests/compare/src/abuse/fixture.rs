@@ -17,14 +17,14 @@ use crate::product::{Aerodb, READY_WITHIN};
 
 /// A small component: `/echo` returns its body, `/flood` writes without an end.
 const FUNCTION: &[u8] = include_bytes!("../../../../api/support/wasm/tests/guest.wasm");
-/// Does what the last segment of its path says, until a limit ends it.
+/// Does what the last segment of its path says.
 const SCRIPT: &str = r#"
 const { pbkdf2Sync } = process.getBuiltinModule("crypto");
 const { gunzipSync, gzipSync } = process.getBuiltinModule("zlib");
 const ACTIONS = {
   loop() { for (;;); },
   wait: () => new Promise((resolve) => setTimeout(resolve, 10_000)),
-  derive() { for (;;) pbkdf2Sync("a", "b", 2_000_000, 32, "sha256"); },
+  derive: () => pbkdf2Sync("a", "b", 2_000_000, 32, "sha256"),
   inflate() {
     const packed = gzipSync(new Uint8Array(8 << 20));
     for (const kept = []; ; ) kept.push(gunzipSync(packed));

@@ -226,11 +226,12 @@ impl Abuse {
             Self::Authorize => {
                 vec![at("auth", "GET /auth/v1/authorize?provider=github", String::new())]
             }
+            // The loops come last, because they outlast their scenario.
             Self::JavascriptWork => vec![
-                at("functions", "GET /functions/v1/script/loop", String::new()),
                 at("functions", "GET /functions/v1/script/wait", String::new()),
-                at("functions", "GET /functions/v1/script/derive", String::new()),
                 at("functions", "GET /functions/v1/script/inflate", String::new()),
+                at("functions", "GET /functions/v1/script/derive", String::new()),
+                at("functions", "GET /functions/v1/script/loop", String::new()),
             ],
             Self::SqlLoop => vec![call("POST /rest/v1/rpc/write_loop")],
             Self::SqlRecursion => vec![call("POST /rest/v1/rpc/write_recursion")],
